@@ -14,8 +14,8 @@ import (
 // A call takes room in the windows of its Sets before it builds any operation. A waiting call thus
 // costs little more than its goroutine, and a refused one has sent nothing.
 
-// A call that is still unanswered after roomHeldFor, and after twice the usual delay, waits for a failover
-// and no longer loads the Set. It then gives its room to other calls.
+// If a call is still unanswered after roomHeldFor, and after twice the usual delay, it is probably waiting for
+// a failover. Such a call no longer loads the Set, so it gives its room to other calls.
 const roomHeldFor = 500 * time.Millisecond
 
 // reservation holds a call's time limit and its room in the windows.
@@ -74,7 +74,7 @@ func (p *reservation) add(r *routes, set string, kind traffic, keys int) {
 }
 
 // leadingKeys returns the Set and the kind of space of the first key, and how many keys at the start of
-// reqs are known to share them. With one Set, that needs no hashing.
+// reqs are known to share them. If the cluster has one Set, it finds them without hashing any key.
 func leadingKeys(t *router.Table, reqs []Request) (set string, exact bool, keys int) {
 	first := &reqs[0].Key
 	if len(t.Sets) == 1 {
@@ -127,7 +127,8 @@ func (p *reservation) fullest() (fullest *share) {
 	highest := 0.0
 	for i := range p.shares {
 		s := &p.shares[i]
-		// A Set that may be down must not hold up the keys of the others.
+		// If a window is silent, its Set may be down. A call with several windows does not wait there,
+		// because that would hold up its keys of the other Sets.
 		if pressure := s.window().Pressure(s.keys); pressure > highest && (len(p.shares) == 1 || !s.window().Silent()) {
 			fullest, highest = s, pressure
 		}

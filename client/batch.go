@@ -23,7 +23,7 @@ type sentBatch struct {
 	key Key
 	// since is when the batch was sent.
 	since time.Time
-	// full is set if the batch had no room for more keys.
+	// full is set if the batch could hold no more keys.
 	full bool
 	// last is the latest deadline among the batch's callers. After that time, nobody
 	// waits for the reply.
@@ -51,7 +51,7 @@ type sentBatch struct {
 
 const (
 	// diffHold is how long the next batch of Diffs waits after a partial reply. Most Diffs need the stores,
-	// so that reply is nearly empty, and following it at once would keep the batches small.
+	// so the partial reply is nearly empty. Sending the next batch at once would keep the batches small.
 	diffHold = 20 * time.Millisecond
 	// serverWaitMax caps the timeout sent to a server. Older servers may hold a whole batch's reply
 	// for this long. It must be less than strandedAfter, or the client could give up before the
@@ -76,9 +76,9 @@ func (n *node) newBatchLocked(l *lane, batch []*op, now time.Time) *sentBatch {
 	return t
 }
 
-// serverWait returns the longest that the server should wait for a batch's keys. An allocation's
-// commit goes on after that time. A read's does not, so reads get more time with each retry, and as
-// much as their Set usually needs: distant stores would otherwise never answer one.
+// serverWait returns the longest that the server should wait for a batch's keys. When that time ends,
+// the commit of an allocation goes on, but a read is canceled. Distant stores might thus never answer a read.
+// Reads therefore get more time with each retry, and at least as much as their Set usually needs.
 func serverWait(batch []*op, overdueAfter time.Duration) time.Duration {
 	if !batch[0].method.reads() {
 		return serverWaitMax
@@ -191,7 +191,7 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	}
 }
 
-// holdNextLocked defers the next batch until this one ends, but for at most diffHold.
+// holdNextLocked defers the next batch until the given batch ends, but for at most diffHold.
 func (n *node) holdNextLocked(t *sentBatch) {
 	next := sync.OnceFunc(func() { n.next(t.l, t.rest) })
 	timer := time.AfterFunc(diffHold, next)
@@ -267,7 +267,8 @@ func isCallerError(err error) bool {
 	return code == seqpb.Code_CODE_INVALID_ARGUMENT || code == seqpb.Code_CODE_UNAUTHORIZED
 }
 
-// charge pays for the retries that a reply causes. An overdue batch has paid for them already.
+// charge takes the retries that a reply causes from the retry budget. If the batch is overdue, it has paid
+// for them already.
 func (t *sentBatch) charge(ops []*op) {
 	if !t.overdue.Load() {
 		t.set.chargeReply(ops)
@@ -284,7 +285,8 @@ func (t *sentBatch) failAll(ops []*op, err error) {
 	for _, o := range ops {
 		o.reply = failure
 	}
-	// A broken connection needs a failover, which the retry budget must not delay.
+	// If the connection broke, the operations need a failover, which the retry budget must not delay. They are
+	// therefore charged only if the node has answered.
 	if _, answered := errors.AsType[*status.Failure](err); answered {
 		t.charge(ops)
 	}

@@ -29,7 +29,7 @@ type call struct {
 	// keys.
 	seen    *router.Table
 	mailbox mailbox
-	// spare is an empty buffer, which collect swaps with that of the mailbox.
+	// spare is an empty buffer, which collect swaps with the mailbox's buffer.
 	spare []*op
 	// tick is the timeout of awaitBriefly. To save a timer reset, it is left running for the next
 	// call that reuses this struct. ticking is true until it expires.
@@ -53,7 +53,8 @@ type call struct {
 	// dirty is set once the call has stopped waiting for an operation. Another goroutine may still
 	// write to that operation, so the call's memory must not be reused.
 	dirty bool
-	// missedAt is the window in which an attempt has run out of time, or nil.
+	// If a key that was sent, or refused as busy, runs out of time, missedAt is the key's window. The call tells
+	// that window when it ends. Otherwise missedAt is nil.
 	missedAt *admission.ClientWindow
 	// finish receives the final outcome of an op; err is nil or an *Error.
 	finish func(o *op, err error)
@@ -100,7 +101,7 @@ func (k *call) begin(ctx context.Context, trace *callTrace) {
 }
 
 // run returns once every operation has its outcome. It waits for one attempt of an operation at a
-// time, and repeats that only if it was never sent, was refused, or is idempotent.
+// time. It retries only an operation that was never sent, was refused, or is idempotent.
 func (k *call) run() {
 	defer k.end()
 	if err := k.ctx.Err(); err != nil {
@@ -212,9 +213,9 @@ func (k *call) hold(o *op) {
 	c.held = append(c.held, o)
 }
 
-// submitMany queues operations at their nodes, in order. Pass turn=true for operations taken from a
-// backlog, so that they do not return to it.
-func (k *call) submitMany(batch []*op, turn bool) {
+// submitMany queues operations at their nodes, in order. If the operations were taken from a backlog,
+// fromBacklog must be set, so that they do not return to it.
+func (k *call) submitMany(batch []*op, fromBacklog bool) {
 	type group struct {
 		n   *node
 		ops []*op
@@ -237,7 +238,7 @@ func (k *call) submitMany(batch []*op, turn bool) {
 		if n == nil {
 			continue
 		}
-		if !turn && k.backlogged(o) {
+		if !fromBacklog && k.backlogged(o) {
 			k.hold(o)
 			continue
 		}
@@ -329,7 +330,7 @@ func (k *call) route(o *op, prev *node) *node {
 
 // setExact records the kind of the operation's space. In an exact space, every allocation gets a
 // request ID. It keeps that ID for all attempts, on any node, so the stores number it once. If
-// they may have evicted it, they refuse it, and an operation with an unanswered attempt fails.
+// the stores may have evicted the ID, they refuse it. The operation then fails if it has an unanswered attempt.
 func (k *call) setExact(o *op, exact bool) {
 	o.exact = exact
 	if exact && o.method == methodAlloc && !o.hasID {
@@ -369,7 +370,8 @@ func (k *call) settle(o *op, r *reply) {
 	}
 	elsewhere := k.c.routes.recordFailure(&o.attempt, o.id, o.hasOlderID(k.c.routes.hub.Load()), r)
 	next, refresh := decide(outcome{code: r.code, idempotent: o.idempotent(), elsewhere: elsewhere, redirects: o.redirects})
-	// checkBatches polls for overdue replies, within the budget. An overloaded node's reply has any new routes.
+	// Three failures need no fetch of the routes. For an overdue reply, checkBatches polls already. An overloaded
+	// node attaches any new routes to its reply. When the retry budget is spent, a fetch would only add load.
 	if refresh && !errors.Is(r.cause, errOverdue) && !status.IsOverloaded(r.cause) && !r.overBudget {
 		k.c.routes.refreshFor(o.set)
 	}

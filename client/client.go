@@ -293,7 +293,7 @@ func (c *Client) Route(ctx context.Context, key Key) (Route, error) {
 		return Route{}, asReadError(err)
 	}
 	defer c.leave()
-	ctx, cancel := c.withBudget(ctx)
+	ctx, cancel := c.withDefaultTimeout(ctx)
 	defer cancel()
 	for t := c.routes.hub.Load(); ; {
 		id, _, err := key.resolve(t)
@@ -379,8 +379,8 @@ func (c *Client) enter() error {
 
 func (c *Client) leave() { c.calls.Done() }
 
-// withBudget adds the client's default timeout to a context that has no deadline.
-func (c *Client) withBudget(ctx context.Context) (context.Context, context.CancelFunc) {
+// withDefaultTimeout adds the client's default timeout to a context that has no deadline.
+func (c *Client) withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}

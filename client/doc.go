@@ -14,7 +14,7 @@
 //   - The client follows a key to its new owner. Planned operations (drain, restart, upgrade,
 //     rebalancing) fail no calls, although they delay some by milliseconds.
 //   - A KeyWatch or WatchKeys pushes the latest numbers of many keys, and also follows owner changes.
-//   - A call ends by its context's deadline or, if there is none, within the budget (WithBudget).
+//   - A call ends by its context's deadline or, if there is none, within the time set by WithBudget.
 //     That time includes all attempts and back-offs.
 //   - A call is retried only if the retry cannot issue a second number: either the first attempt
 //     was certainly not executed, or the call has a request ID. A machine loss also loses that

@@ -24,9 +24,9 @@ type lane struct {
 	// last is the size of the previous batch, and sent is when that batch was sent.
 	last int
 	sent time.Time
-	// full is set if the previous batch had no room for the next operation or run.
+	// full is set if the previous batch could not hold the next operation or run.
 	full bool
-	// congested is what the last reply said.
+	// congested is set if the last reply reported congestion.
 	congested bool
 	// window is the window of the previous batch, or nil.
 	window *admission.ClientWindow
@@ -37,7 +37,7 @@ const (
 	lateAfter = 2 * time.Millisecond
 	// A node counts as near for nearFor after a reply that was not late.
 	nearFor = 10 * time.Second
-	// A request costs a node more CPU than fewKeys keys do.
+	// A batch with fewer than fewKeys keys costs a node more CPU for the request than for the keys.
 	fewKeys = 32
 )
 
@@ -51,18 +51,21 @@ func (l *lane) sendAt(opts *options, inFlight int, near bool) (at time.Time, ok 
 	case inFlight >= opts.inFlight:
 		return time.Time{}, false
 	case near && l.last > 1 && !l.full && !next.idempotent():
-		// A second batch makes up for the distance to a node. A near node is late only if it is busy or dead,
-		// and its death would fail the second batch too, as that has no request IDs. Light traffic has few
-		// calls to lose, and full batches need the overlap for their rate, so both are exempt.
+		// A second batch helps if a node is distant. If a near node is late, it is busy or dead instead. Its
+		// death would fail a second batch too, because allocations without request IDs cannot be retried. The
+		// batch therefore waits for the reply, except in two cases. After a batch of one key, there are few calls
+		// to lose. After a full batch, the lane needs overlapping batches to keep up its rate.
 		return time.Time{}, false
 	case len(l.queue) >= opts.maxBatch:
 		return time.Time{}, true
 	case l.congested && len(l.queue) < fewKeys:
-		// The extra request would cost the congested node more CPU than its keys, so it waits for the reply,
-		// unless that takes too much of the call's time.
+		// While a node reports congestion, a second batch of fewer than fewKeys keys waits for the reply to the
+		// first. The extra request would cost the node more CPU than its keys. Once the reply is late, the batch
+		// waits at most slowReplyAfter, or an eighth of the call's timeout.
 		return l.sent.Add(lateAfter + min(slowReplyAfter, next.call.timeout/8)), true
 	case next.exact:
-		// The node may withhold its first reply until the commit, and this batch can still join the next commit.
+		// In an exact space, the node may withhold its first reply until the commit. The batch does not wait for
+		// that reply, so that it can still join the next commit.
 		return time.Time{}, true
 	}
 	return l.sent.Add(lateAfter), true
@@ -126,8 +129,8 @@ func (n *node) drive(l *lane) {
 	n.start(t)
 }
 
-// takeLocked forms a lane's next batch. An operation joins only if it can be claimed, so one that its
-// caller has abandoned as unsent is never sent.
+// takeLocked forms a lane's next batch. A caller may have abandoned a queued operation, and reported it as
+// unsent. An operation therefore joins the batch only if it can be claimed.
 func (n *node) takeLocked(l *lane, now time.Time) *sentBatch {
 	maxBatch := n.pool.opts.maxBatch
 	var needed time.Duration
@@ -143,8 +146,9 @@ func (n *node) takeLocked(l *lane, now time.Time) *sentBatch {
 		}
 		taken += len(run)
 		for _, o := range run {
-			// A call with most of its time left is always sent, so that the delay goes on being measured. So is
-			// a key that may already have a number, because only a retry can bring that number to its caller.
+			// If an overloaded Set would answer after the call's deadline, the key is not sent. There are two
+			// exceptions. A call with most of its time left is sent, so that the delay goes on being measured. A key
+			// that may already have a number is sent, because only a retry can bring that number to its caller.
 			tooLate := needed > 0 && o.call.deadline.Sub(now) < min(needed, o.call.timeout/2)
 			if tooLate && !o.maybeAllocated {
 				o.reply = reply{code: seqpb.Code_CODE_BUSY, cause: errTooLate}

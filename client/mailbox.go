@@ -11,7 +11,7 @@ import (
 
 // mailbox carries the news about a call's attempts from other goroutines to the caller's. Posting never blocks.
 type mailbox struct {
-	// signal has room for one token, which wakes the caller. A token may be left over from an earlier call.
+	// signal holds one token, which wakes the caller. A token may be left over from an earlier call.
 	signal chan struct{}
 	// closed is set when a call ends although it has attempts in flight.
 	closed atomic.Bool
@@ -23,7 +23,7 @@ type mailbox struct {
 	overdue []*op
 }
 
-// deliver passes ended attempts to their calls. The caller of deliver must not use the operations afterwards.
+// deliver hands ended attempts to their calls. The caller of deliver must not use the operations afterwards.
 func deliver(ops ...*op) {
 	for len(ops) > 0 {
 		k, n := ops[0].call, 1
@@ -82,7 +82,9 @@ func (k *call) collect() {
 // returns false, the key is finished, or must get its result from the later attempt.
 func (k *call) withdraw(earlier *op) bool {
 	if s := earlier.series; s != nil && earlier.rank != s.first {
-		return false // Its numbers would rule out a retry of the operations before it.
+		// An earlier allocation of the call for the same key is unfinished. If this operation took its numbers
+		// now, the earlier allocation could not be retried, because it would get higher numbers.
+		return false
 	}
 	if o := k.outstanding[earlier.index]; o != nil {
 		k.leave(o)

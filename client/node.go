@@ -47,8 +47,8 @@ type node struct {
 // enqueue queues the operations of one call, and returns those that did not fit. If the node has
 // left the pool, it returns all of them.
 func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
-	var room [4]*lane
-	start, now := room[:0], time.Now()
+	var few [4]*lane
+	start, now := few[:0], time.Now()
 	n.mu.Lock()
 	if n.retired {
 		n.mu.Unlock()

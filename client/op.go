@@ -207,17 +207,17 @@ type reply struct {
 	code  seqpb.Code
 	cause error
 	hint  hint
-	// overBudget is set if the node is busy or has timed out, and the budget allows no prompt retry.
+	// overBudget is set if the node is busy or has timed out, and the retry budget allows no prompt retry.
 	overBudget bool
 	// tookMs is the node's time, if it has reported one.
 	tookMs uint32
 
-	value       terms.Seq // first number allocated, or the counter for a read
-	gap         *Hole
-	replayed    bool
-	presence    terms.Presence
-	inGaps      int64 // as Difference.InHoles
-	windowSince uint64
+	value      terms.Seq // first number allocated, or the counter for a read
+	gap        *Hole
+	replayed   bool
+	presence   terms.Presence
+	inGaps     int64  // as Difference.InHoles
+	dedupSince uint64 // as Result.WindowSince, in Unix ms
 }
 
 func (r *reply) nodeTime() time.Duration { return time.Duration(r.tookMs) * time.Millisecond }
@@ -228,7 +228,7 @@ func (r *reply) reset() {
 		*r = reply{}
 		return
 	}
-	r.value, r.replayed, r.windowSince = 0, false, 0
+	r.value, r.replayed, r.dedupSince = 0, false, 0
 }
 
 // allocReplies validates a reply and writes its entries into the ops. After an error, the caller
@@ -248,7 +248,7 @@ func allocReplies(batch []*op, rep *seqpb.AllocReply) error {
 		}
 		r.value = first
 		if o.hasID {
-			r.windowSince = rep.WindowSinceMs
+			r.dedupSince = rep.WindowSinceMs
 		}
 	}
 	for _, i := range rep.Replayed {
@@ -322,7 +322,7 @@ func (o *op) result(r *Result) {
 	if o.reply.gap != nil {
 		r.Discontinuity = o.reply.gap
 	}
-	if o.reply.windowSince > 0 && o.callersID {
-		r.WindowSince = time.UnixMilli(int64(o.reply.windowSince))
+	if o.reply.dedupSince > 0 && o.callersID {
+		r.WindowSince = time.UnixMilli(int64(o.reply.dedupSince))
 	}
 }

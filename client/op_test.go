@@ -23,7 +23,7 @@ func TestReusedOperationKeepsNoStateFromPreviousCall(t *testing.T) {
 		history history
 	}{
 		"after a number":   {reply: reply{value: 7}},
-		"after a replay":   {reply: reply{value: 7, replayed: true, windowSince: 9}},
+		"after a replay":   {reply: reply{value: 7, replayed: true, dedupSince: 9}},
 		"after a hole":     {reply: reply{value: 7, gap: &Hole{1, 6}}, history: history{maybeAllocated: true}},
 		"after a redirect": {reply: reply{value: 7}, history: history{hint: hint{set: "s2", epoch: 3}}},
 		"after a failure": {

@@ -80,12 +80,13 @@ func delay(code seqpb.Code, waits int, jitter float64) time.Duration {
 	return backoffs[code].DelayWith(waits, jitter)
 }
 
-// needsBudget reports whether a failure means that a node is too busy or too slow.
+// needsBudget reports whether a failure means that a node is too busy or too slow. The retry budget must
+// then pay for a prompt retry.
 func needsBudget(code seqpb.Code) bool {
 	return code == seqpb.Code_CODE_BUSY || code == seqpb.Code_CODE_UNKNOWN_RESULT
 }
 
-// longBackoff returns the back-off before a retry for which the budget has not paid.
+// longBackoff returns the back-off before a retry for which the retry budget has not paid.
 func longBackoff(jitter float64) time.Duration {
 	return delay(seqpb.Code_CODE_BUSY, math.MaxInt, jitter)
 }
@@ -97,8 +98,8 @@ type retryRound struct {
 	jitter float64
 }
 
-// retryAt returns when to retry a failed operation. At a busy or slow node, only the retries that the
-// budget allows are prompt, and one urgent one.
+// retryAt returns when to retry a failed operation. If the node is busy or slow and the retry budget is
+// spent, the retry follows a long back-off, except for one urgent retry per operation.
 func (k *call) retryAt(o *op, overBudget bool) time.Time {
 	r := &k.round
 	if r.at.IsZero() {
@@ -106,7 +107,8 @@ func (k *call) retryAt(o *op, overBudget bool) time.Time {
 	}
 	if overBudget {
 		afterLongBackoff := r.at.Add(longBackoff(r.jitter))
-		// The long back-off must not use up the only chance to learn a number that may exist.
+		// If the key may already have a number, only a retry can bring that number to the caller. That retry is
+		// urgent if the long back-off would leave too little time for it.
 		urgent := o.maybeAllocated && !o.usedUrgentRetry && k.deadline.Sub(afterLongBackoff) < serverWaitMax
 		if !urgent {
 			return afterLongBackoff

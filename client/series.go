@@ -89,8 +89,8 @@ func (k *call) appendRun(ops []*op, head *op) []*op {
 	if s == nil {
 		return ops
 	}
-	room := min(k.c.opts.maxBatch-1, k.outstandingMax()-k.backlog(head.set).outstanding)
-	for rank := head.rank + 1; rank < s.limit && room > 0; rank++ {
+	slots := min(k.c.opts.maxBatch-1, k.outstandingMax()-k.backlog(head.set).outstanding)
+	for rank := head.rank + 1; rank < s.limit && slots > 0; rank++ {
 		m := &s.members[rank]
 		if m.finished {
 			continue
@@ -105,7 +105,7 @@ func (k *call) appendRun(ops []*op, head *op) []*op {
 		k.setExact(o, head.exact)
 		k.track(o)
 		ops = append(ops, o)
-		room--
+		slots--
 	}
 	return ops
 }

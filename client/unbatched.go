@@ -13,7 +13,7 @@ import (
 
 // unbatched sends the operations of an Advance or Gaps call. They are routed and retried like all others,
 // but share no request with other calls, because an advance carries the job of its caller. They therefore
-// pass no window and no lane.
+// wait in no window and no lane.
 type unbatched struct {
 	batchMax int
 	// variant returns the flags of an operation's request. Only operations with equal flags share one.
@@ -23,8 +23,9 @@ type unbatched struct {
 	send func(ctx context.Context, conn Conn, batch []*op) error
 
 	senders sync.WaitGroup
-	// latest has a channel for each group, which its latest sender closes when it ends. The next sender waits
-	// for that, so that retries add no load to a busy node. Only the caller's goroutine may access the map.
+	// latest has a channel for each group, which the group's latest sender closes when it ends. The next sender
+	// waits for that channel, so that retries add no load to a busy node. Only the caller's goroutine may access
+	// the map.
 	latest map[requestGroup]chan struct{}
 }
 
@@ -35,7 +36,7 @@ type requestGroup struct {
 	variant   [4]bool
 }
 
-// runUnbatched runs a call whose operations have their keys, and passes the error of each, or nil, to finish.
+// runUnbatched runs a call whose operations have their keys, and gives finish the error of each, or nil.
 func (c *Client) runUnbatched(ctx context.Context, trace *callTrace, m method, ops []op, u *unbatched, finish func(i int, err error)) (failed int) {
 	k := &call{unbatched: u, unfinished: len(ops), outstanding: make([]*op, len(ops))}
 	k.init(c)
@@ -45,8 +46,8 @@ func (c *Client) runUnbatched(ctx context.Context, trace *callTrace, m method, o
 			failed++
 		}
 	}
-	ctx, cancel := c.withBudget(ctx)
-	defer u.senders.Wait() // They use the caller's memory.
+	ctx, cancel := c.withDefaultTimeout(ctx)
+	defer u.senders.Wait() // The senders use the caller's memory.
 	defer cancel()
 	k.reservation.begin(ctx, c.opts.defaultTimeout)
 	for i := range ops {
@@ -94,7 +95,7 @@ func (u *unbatched) request(k *call, addr string, set *setState, batch []*op) {
 	}
 	err := k.c.pool.use(addr, func(conn Conn) error { return u.send(k.ctx, conn, batch) })
 	if k.ctx.Err() != nil && err != nil {
-		return // The call reports its own end.
+		return // The context has ended, so the call fails these operations itself.
 	}
 	for _, o := range batch {
 		if err != nil {

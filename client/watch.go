@@ -72,7 +72,7 @@ type watchedKey struct {
 	// covered is set if the position of the key's stream holds for it.
 	covered       bool
 	seen, removed bool
-	// unwatched is set from a failure that outlasts the budget until the next value.
+	// unwatched is set from a failure that outlasts the default timeout until the next value.
 	unwatched bool
 	// listed is set while the key is in KeyWatch.due, and the others say what is to be reported.
 	listed, valueDue, failureDue bool

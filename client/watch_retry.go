@@ -28,7 +28,8 @@ type watchRetry struct {
 	attempt
 	// keys waits for the back-off.
 	keys []*watchedKey
-	// lost is when the updates of the keys stopped. overdue is set once that is longer ago than the budget.
+	// lost is when the updates of the keys stopped. overdue is set once that is longer ago than the
+	// default timeout.
 	lost    time.Time
 	overdue bool
 	// permanent is set if the keys are not tried again.

@@ -52,7 +52,7 @@ type Answer struct {
 	Sent time.Time
 	// Keys counts the keys that the reply has served. It may be 0.
 	Keys int
-	// Congested is set if the node has reported congestion, and Full if the request had no room for more keys.
+	// Congested is set if the node has reported congestion, and Full if the request could hold no more keys.
 	Congested, Full bool
 }
 
