@@ -83,19 +83,27 @@ func showTop(ctx context.Context, a *app.App, routes *client.Table, rows int, sl
 	default:
 		printTop(a, report)
 	}
-	if slow {
-		for _, node := range report.NoSlowLog {
-			report.Missing = append(report.Missing, top.Missing{Node: node, Cause: "a node logs no slow requests if its slow_threshold is 0, or its release is 0.9.0 or older"})
+	return incomplete(report, slow)
+}
+
+// incomplete returns an error that names the nodes whose requests the view lacks, or nil if there are none.
+func incomplete(r *top.Report, slow bool) error {
+	var reasons []string
+	if len(r.Missing) > 0 {
+		var names []string
+		for _, m := range r.Missing {
+			names = append(names, m.Node)
 		}
+		reasons = append(reasons, strings.Join(names, ", ")+": "+r.Missing[0].Cause)
 	}
-	if len(report.Missing) == 0 {
+	if slow && len(r.NoSlowLog) > 0 {
+		const cause = "a node logs no slow requests if its slow_threshold is 0, or its release is 0.9.0 or older"
+		reasons = append(reasons, strings.Join(r.NoSlowLog, ", ")+": "+cause)
+	}
+	if len(reasons) == 0 {
 		return nil
 	}
-	var names []string
-	for _, m := range report.Missing {
-		names = append(names, m.Node)
-	}
-	return fmt.Errorf("the lists lack the requests of %s: %s", strings.Join(names, ", "), report.Missing[0].Cause)
+	return errors.New("the lists lack the requests of " + strings.Join(reasons, "; and of "))
 }
 
 func printTop(a *app.App, r *top.Report) {
