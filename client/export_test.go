@@ -14,3 +14,11 @@ func OpenWindows(c *Client, set string) {
 		_, _ = w.Wait(context.Background(), admission.Work{Keys: 1})
 	}
 }
+
+// Identifying is a Transport that can ask a seed for its cluster ID.
+type Identifying struct {
+	Transport
+	Identify func(ctx context.Context) string
+}
+
+func (t Identifying) identify(ctx context.Context, _ string) string { return t.Identify(ctx) }

@@ -2,7 +2,9 @@ package client_test
 
 import (
 	"context"
+	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -83,4 +85,52 @@ func TestClientSwitchesClusterIDOnlyWhenClusterIsReplaced(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDialWithCachedRoutesWaitsOnlyForASeedThatNamesAnotherCluster(t *testing.T) {
+	for _, c := range []struct {
+		name, want     string
+		latency, takes time.Duration
+	}{
+		{name: "a distant seed", latency: 300 * time.Millisecond, want: "id-2", takes: 3 * time.Second},
+		{name: "a silent seed", latency: time.Hour, want: "id-1", takes: 500 * time.Millisecond},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			cache := client.WithRouteCache(filepath.Join(t.TempDir(), "routes"))
+			testenv.Bubble(t, func(t *testing.T) {
+				first := dial(t, newFake("a:1"), cache)
+				synctest.Wait()
+				if err := first.Close(); err != nil {
+					t.Fatal(err)
+				}
+				other := newFake("seed:1")
+				other.change(func() { other.ID = "id-2" })
+				transport := client.Identifying{Transport: besideOld{newFake("a:1"), other}, Identify: func(ctx context.Context) string {
+					if pause(ctx, c.latency) != nil {
+						return ""
+					}
+					return "id-2"
+				}}
+				began := time.Now()
+				cl, err := client.Dial(t.Context(), []string{"seed:1"}, client.WithTransport(transport), client.WithSeed(1), cache)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer cl.Close()
+				if id, took := cl.Routes().ClusterID, time.Since(began); id != c.want || took != c.takes {
+					t.Errorf("the client uses %s after %v, want %s after %v", id, took, c.want, c.takes)
+				}
+			})
+		})
+	}
+}
+
+// besideOld reaches two running clusters, which have different addresses.
+type besideOld struct{ old, other *fakeCluster }
+
+func (b besideOld) Dial(addr string) (client.Conn, error) {
+	if b.other.nodes[addr] != nil {
+		return b.other.Dial(addr)
+	}
+	return b.old.Dial(addr)
 }

@@ -35,6 +35,8 @@ type seedCheck struct {
 	// running is set during a check, and guards turn.
 	running atomic.Bool
 	turn    int
+	// sawOther is set once a seed has named another cluster.
+	sawOther atomic.Bool
 }
 
 type identifyingTransport interface {
@@ -72,18 +74,23 @@ func (r *routes) noteBusy(now time.Time) {
 	}
 }
 
-// checkCachedRoutes keeps a short-lived program from using the old cluster on every run. It waits only
-// briefly, because the cache lets a client start while no seed answers.
+// checkCachedRoutes keeps a short-lived program from using the old cluster on every run. The cache lets
+// a client start while no seed answers, so the first answer gets only a short time. If that answer names another
+// cluster, the client waits for the whole vote, which takes many round trips.
 func (r *routes) checkCachedRoutes(ctx context.Context) {
 	if !r.followsSeeds() {
 		return
 	}
-	ctx, checked := context.WithTimeout(ctx, fetchTimeout)
+	ctx, checked := context.WithCancel(ctx)
 	r.spawn(func() {
 		defer checked()
 		r.checkSeeds()
 	})
-	<-ctx.Done()
+	brief, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	if <-brief.Done(); r.seeds.sawOther.Load() {
+		<-ctx.Done()
+	}
 }
 
 func (r *routes) followsSeeds() bool { return r.seeds.identify != nil && r.opts.pinnedID() == "" }
@@ -98,6 +105,7 @@ func (r *routes) voteOf(seed, own string) (other string) {
 			return ""
 		}
 		other = id
+		r.seeds.sawOther.Store(true)
 	}
 	return other
 }
