@@ -42,7 +42,7 @@ export class Discovery {
     const { routes, congested = false } = request.exchange?.reply ?? {};
     const now = performance.now();
     this.#checkNodes(now, silent);
-    if (this.#installed && !congested) this.#seedCheck.startIfDue(now);
+    if (!congested) this.#seedCheck.startIfDue(now);
     if (!routes || now < this.#fetchAt) return;
     const lag = this.#lag(routes);
     const wantsPoll = now >= this.#pollAt && !congested && (lag < 0 || this.#lacksSet());
@@ -114,7 +114,6 @@ export class Discovery {
     this.router.install(this.#table, this.cluster, this.#nodes, this.#recommended);
     // The keys that are already queued for a seed leave first, or they would open a new connection to it.
     setImmediate(() => this.cluster.releaseSeeds([...this.#nodes.values()]));
-    if (!this.#installed) this.#seedCheck.postpone(performance.now());
     this.#installed = true;
   }
 

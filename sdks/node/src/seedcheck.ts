@@ -6,11 +6,12 @@ const interval = 5000;
 const answersPerVote = 10;
 
 /**
- * Asks the seeds in turn which cluster they belong to. A client with routes may send them nothing else, and
- * would otherwise stay with a cluster that its operator has replaced.
+ * Asks the seeds in turn which cluster they belong to. Calls do not show that an operator has pointed the seeds
+ * at another cluster, because calls go to discovered nodes, or use connections from before the change.
  */
 export class SeedCheck {
-  #dueAt = 0;
+  /** Undefined until the client has learned its cluster's ID. */
+  #dueAt: number | undefined;
   #running = false;
   #turn: number;
 
@@ -18,13 +19,11 @@ export class SeedCheck {
     this.#turn = cluster.seeds.indexOf(cluster.current); // It was chosen at random, which spreads the clients.
   }
 
-  postpone(now: number): void {
-    this.#dueAt = now + interval;
-  }
-
   startIfDue(now: number): void {
-    if (now < this.#dueAt || this.#running || this.cluster.pinned) return;
-    this.postpone(now);
+    if (this.cluster.pinned || this.cluster.clusterId === undefined) return;
+    this.#dueAt ??= now + interval;
+    if (now < this.#dueAt || this.#running) return;
+    this.#dueAt = now + interval;
     this.#running = true;
     void this.#run().finally(() => (this.#running = false));
   }

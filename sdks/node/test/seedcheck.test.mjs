@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import console from "node:console";
 import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -109,4 +110,29 @@ test("a seed that leads to both clusters has no vote", async (t) => {
   Object.defineProperty(seeds[0], "to", { get: () => (seeds[0].accepted % 10 ? next.nodes[0] : front) });
   await callUntil(chat, () => (skip(1000), warn.callCount() > 0 || checks(next.nodes[0]).length >= 30));
   assert.deepEqual([warn.callCount(), allocs(next.nodes[0])], [0, 0]);
+});
+
+test("a client that can use no discovered address follows its seed too", async (t) => {
+  const skip = skewClock(t);
+  t.mock.method(console, "error", () => {});
+  const warn = t.mock.method(process, "emitWarning", () => {}).mock;
+  const [old, next] = [await mockCluster(t, "old"), await mockCluster(t, "new")];
+  old.advertised = next.advertised = (await mockCluster(t, "unrelated")).advertised;
+  const seed = await relay(t, old.nodes[0]);
+  const chat = connect(t, [seed]).space("chat");
+  await callUntil(chat, () => old.nodes[0].requests.some(({ url }) => url === "/v1/routes"));
+  // Without a cause for another fetch of the routes, only a check opens a new connection.
+  old.intercept = (_, response) => response.removeHeader("Seqsvr-Routes");
+  seed.to = next.nodes[0];
+  await callUntil(chat, () => (skip(1000), warn.callCount() > 0));
+  const before = allocs(old.nodes[0]);
+  for (let i = 0; i < 5; i++) await chat.alloc("a");
+  assert.deepEqual([allocs(old.nodes[0]), warn.callCount()], [before, 1]);
+});
+
+test("a client that has learned no cluster ID asks no seed", async (t) => {
+  const skip = skewClock(t);
+  const node = await mockNode(t, ({ method }) => method === "HEAD");
+  await callUntil(connect(t, [node]).space("chat"), () => (skip(1000), allocs(node) >= 30));
+  assert.equal(checks(node).length, 0);
 });

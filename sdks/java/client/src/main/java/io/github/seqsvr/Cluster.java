@@ -112,7 +112,7 @@ final class Cluster {
     final Router router = new Router();
     final List<Node> seeds = new ArrayList<>();
     /** Whether the application has configured the cluster ID. */
-    final boolean pinned;
+    private final boolean pinned;
     /** Null if discovery is off. */
     private final Discovery discovery;
     /** Whether the application has turned discovery on, and not just left it on. */
@@ -391,6 +391,11 @@ final class Cluster {
                 pool.discard(connection);
             }
         }
+    }
+
+    /** Tells whether the client has a cluster ID that the application has not configured. */
+    boolean hasLearnedId() {
+        return !pinned && !clusterId.isEmpty();
     }
 
     boolean isForeign(String id) {

@@ -52,7 +52,7 @@ final class Discovery {
         followSwitch();
         long now = Threads.now();
         checkNodes(now, silent);
-        if (installed && !cluster.pinned && !hints.congested()) {
+        if (!hints.congested()) {
             seedCheck.startIfDue(now);
         }
         if (hints.set().isEmpty() || now < fetchAt) {
@@ -125,9 +125,6 @@ final class Discovery {
         if (installed || nodes.values().stream().anyMatch(node -> node.reachable)) {
             router.install(spaces, List.copyOf(sets.values()), cluster, nodes);
             cluster.leaveSeedsExcept(nodes.values());
-            if (!installed) {
-                seedCheck.postpone(Threads.now());
-            }
             installed = true;
         }
     }

@@ -5,9 +5,9 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
 
 /**
- * Asks the seeds which cluster they belong to. A client with routes sends them no calls, and so would not notice
- * that an operator has pointed them at another cluster. Each check counts only its own votes, so that replies on
- * older connections cannot change its result.
+ * Asks the seeds which cluster they belong to. Calls do not show that an operator has pointed the seeds at another
+ * cluster, because calls go to discovered nodes, or use connections from before the change. Each check counts only
+ * its own votes, so that replies on older connections cannot change its result.
  */
 final class SeedCheck {
     static final int EVERY_MILLIS = 5000;
@@ -20,7 +20,7 @@ final class SeedCheck {
     /** How many threads of the current check are still asking. */
     private final AtomicInteger asking = new AtomicInteger();
     // The monitor of Discovery guards these two fields.
-    private long dueAt;
+    private long dueAt = Threads.NEVER;
     private int turn;
 
     SeedCheck(Cluster cluster, int everyMillis, Runnable onSwitch) {
@@ -29,15 +29,15 @@ final class SeedCheck {
         this.onSwitch = onSwitch;
     }
 
-    void postpone(long now) {
-        dueAt = now + everyMillis;
-    }
-
+    /** The first check follows one interval after the client's first request. */
     void startIfDue(long now) {
-        if (now < dueAt || asking.get() > 0) {
+        if (dueAt == Threads.NEVER) {
+            dueAt = now + everyMillis;
+        }
+        if (now < dueAt || asking.get() > 0 || !cluster.hasLearnedId()) {
             return;
         }
-        postpone(now);
+        dueAt = now + everyMillis;
         Cluster.Node seed = cluster.seeds.get(turn);
         turn = (turn + 1) % cluster.seeds.size();
         int switches = cluster.switches();

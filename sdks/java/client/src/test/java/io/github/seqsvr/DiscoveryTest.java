@@ -146,6 +146,27 @@ class DiscoveryTest {
     }
 
     @Test
+    void aClientThatCanUseNoDiscoveredAddressFollowsItsSeedToo() throws Exception {
+        MockCluster before = new MockCluster("before", 0);
+        MockCluster after = new MockCluster("after", 0);
+        before.addresses = new MockCluster("unrelated", 0).addresses;
+        after.addresses = before.addresses;
+        Relay seed = before.relay();
+        Space conv = open(options(seed));
+        callUntil(conv, () -> !logged.isEmpty());
+        seed.target = after.node;
+        callUntil(conv, () -> after.wasCalledAt(seed.address));
+        assertTrue(logged.get(1).startsWith("WARNING the cluster ID has changed from before to after"));
+    }
+
+    @Test
+    void aClientThatHasLearnedNoClusterIdAsksNoSeed() throws Exception {
+        MockNode nameless = closing(new MockNode(request -> false));
+        callFor(open(options().urls(nameless.url)), 4 * CHECK_EVERY);
+        assertTrue(nameless.requests.stream().allMatch(request -> request.exchange().getRequestMethod().equals("POST")));
+    }
+
+    @Test
     void noOldConnectionVotesTheClientBack() throws Exception {
         MockCluster before = new MockCluster("before", 0);
         MockCluster after = new MockCluster("after", 0);
