@@ -82,9 +82,11 @@ export class Attempt {
       for (const job of this.jobs) job.group += ` count ${job.entry.args.count}`;
       return Promise.resolve(0);
     }
+    const { name } = this.#node.endpoint;
     for (const { entry } of this.jobs) {
       entry.attempts++;
-      entry.node = this.#node.endpoint.name;
+      if (entry.node !== name) entry.nodeTime = 0;
+      entry.node = name;
     }
     const failures = Math.max(...this.jobs.map((job) => job.failures));
     // A failover may meet two bad nodes in a row, and the late replies of the first raise the estimate.

@@ -5,7 +5,7 @@ export interface Timeline {
   readonly firstSentAt: number | undefined;
   /** HOST:PORT of the last attempt, or of an overdue one that has brought the result. */
   readonly node: string;
-  /** What the node reported in the key's last reply. */
+  /** What that node reported in its last reply for the key, or 0. */
   readonly nodeTime: number;
 }
 

@@ -156,6 +156,6 @@ export interface CallEvent {
   node?: string;
   /** The milliseconds until that key's first request was written, or the whole duration if none was. */
   queued?: number;
-  /** The milliseconds that the node reported in that key's last reply. It reports nothing below 10, which gives 0. */
+  /** The milliseconds that `node` reported in its last reply for that key. It is 0 below 10, and without a reply. */
   nodeTime?: number;
 }

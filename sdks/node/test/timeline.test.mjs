@@ -72,6 +72,20 @@ test("a timeout says where the time went, and a cancellation does not", async (t
   });
 });
 
+test("the time that one node has reported is not attributed to the next", async (t) => {
+  let requests = 0;
+  const failsThenHangs = (_, response) =>
+    ++requests > 1 || !reply(response.setHeader("Server-Timing", "seqsvr;dur=400"), problem(503, "not_ready"));
+  const nodes = [await mockNode(t, failsThenHangs), await mockNode(t, failsThenHangs)];
+  let event;
+  const client = connect(t, nodes, { onCall: (e) => (event = e) });
+  const call = client.space("conv").alloc("a");
+  await until(() => requests === 2);
+  client.close();
+  await assert.rejects(call, { kind: "closed" });
+  assert.deepEqual([nodes.map((node) => node.requests.length), event.attempts, event.nodeTime], [[1, 1], 2, 0]);
+});
+
 test("the description rounds to milliseconds, and omits a time that was not reported", () => {
   const key = { attempts: 1, firstSentAt: 13.2, node: "10.0.0.1:7180", nodeTime: 0 };
   assert.equal(

@@ -13,7 +13,7 @@ import java.util.Optional;
  * @param node the HOST:PORT of the key's last attempt, or empty if nothing was sent
  * @param queued the time until the key's first request was written, which includes connecting, or the whole
  *     duration if it never was
- * @param nodeTime the time that the node reported in the key's last reply, or zero. Nodes report 10 ms or more.
+ * @param nodeTime the time that this node reported in its last reply for the key, or zero. Nodes report 10 ms or more.
  */
 public record CallEvent(String operation, String space, int keys, Duration duration, int attempts,
         Optional<SeqsvrException> error, String node, Duration queued, Duration nodeTime) {

@@ -42,8 +42,7 @@ final class Entry {
     private long firstWrittenAt;
     /** The node of the latest attempt or reply. */
     private String node = "";
-    /** The node of the latest reply, and the time that it reported. */
-    private String repliedBy;
+    /** The time that this node has reported in its latest reply, or 0. */
     private long nodeNanos;
 
     Entry(Operation operation, String space, Arguments args, Reservation reservation, Router.Route route,
@@ -90,6 +89,7 @@ final class Entry {
     synchronized void beginAttempt(String at) {
         if (!done) {
             attempts++;
+            nodeNanos = at.equals(node) ? nodeNanos : 0;
             node = at;
         }
     }
@@ -107,7 +107,6 @@ final class Entry {
     synchronized void replied(String from, long reportedNanos) {
         if (!done) {
             node = from;
-            repliedBy = from;
             nodeNanos = reportedNanos;
         }
     }
@@ -172,7 +171,7 @@ final class Entry {
             giveUp(kind, withLastFailure(message) + nothingSent(now - started));
             return;
         }
-        String reported = nodeNanos > 0 && node.equals(repliedBy) ? ", which reported " + millis(nodeNanos) : "";
+        String reported = nodeNanos > 0 ? ", which reported " + millis(nodeNanos) : "";
         giveUp(kind, withLastFailure(message) + " (" + millis(firstWrittenAt - started) + " in the client's queue, then "
                 + millis(now - firstWrittenAt) + " in " + attempts + (attempts == 1 ? " attempt" : " attempts")
                 + ", the last at " + node + reported + ")");

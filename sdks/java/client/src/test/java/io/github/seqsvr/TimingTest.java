@@ -11,6 +11,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
@@ -74,6 +75,21 @@ class TimingTest {
             assertTrue(unsent.matches(".* within 20 ms \\(\\d+ ms in the client's queue; nothing was sent\\)"), unsent);
             CallEvent event = events.get(1);
             assertEquals(new CallEvent("alloc", "conv", 1, event.duration(), 0, event.error()), event);
+        }
+    }
+
+    @Test
+    void theTimeThatOneNodeHasReportedIsNotAttributedToTheNext() throws Exception {
+        AtomicInteger requests = new AtomicInteger();
+        MockNode.Interceptor failsThenHangs = request ->
+                requests.incrementAndGet() > 1 || report(request, "seqsvr;dur=400") || request.refuse(503, "not_ready");
+        try (MockNode first = new MockNode(failsThenHangs); MockNode second = new MockNode(failsThenHangs)) {
+            CompletableFuture<CallEvent> event = new CompletableFuture<>();
+            Space conv = first.space(first.options().urls(List.of(first.url, second.url)).onCall(event::complete));
+            CompletableFuture<Allocation> call = conv.async().alloc("a");
+            MockNode.until(() -> first.requests.size() == 1 && second.requests.size() == 1);
+            call.cancel(false);
+            assertEquals(List.of(2, Duration.ZERO), List.of(event.get().attempts(), event.get().nodeTime()));
         }
     }
 
