@@ -120,6 +120,7 @@ export class Exchange implements User, Receiver {
     this.reply = head;
     if (!this.request.stream || head.status !== 200) return;
     this.#stream = this.request.stream;
+    this.#restartWait();
     this.onStream?.(head);
   }
 
@@ -131,8 +132,7 @@ export class Exchange implements User, Receiver {
       this.#text += bytes.length === this.reply?.length ? bytes.toString() : this.#decode(bytes);
       return;
     }
-    this.activeAt = performance.now();
-    this.#timer.refresh();
+    this.#restartWait();
     try {
       this.#stream(this.#decode(bytes));
     } catch {
@@ -152,6 +152,12 @@ export class Exchange implements User, Receiver {
     this.#end();
     this.connection.close();
     this.#reject(new Failure("unavailable", message, status, this.#sent));
+  }
+
+  /** A stream times out only after a silence. */
+  #restartWait(): void {
+    this.activeAt = performance.now();
+    this.#timer.refresh();
   }
 
   /** A piece may end within a character. */

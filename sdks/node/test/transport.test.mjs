@@ -87,7 +87,7 @@ async function rawServer(t, answer, transport = new Transport({})) {
     const request = { method: "GET", path: "/", body: () => "", timeout: 30_000 };
     return { ...(await transport.send(endpoint, "", request)), connection: request.exchange.connection };
   };
-  return { get, sockets, transport };
+  return { get, sockets, transport, endpoint };
 }
 
 const hello = `${ok}Content-Length: 2\r\n\r\nhi`;
@@ -147,6 +147,16 @@ test("calls and watches reach a real node while nock is loaded", async (t) => {
     });`;
   const options = { cwd: new URL("..", import.meta.url), env: { SEQ_URLS: node.url }, timeout: 30_000 };
   assert.equal((await promisify(execFile)(process.execPath, ["-e", script], options)).stdout, "2n 5n\n");
+});
+
+test("a stream whose head arrives just as its wait ends still times out", { timeout: 30_000 }, async (t) => {
+  const timeout = 200;
+  const { endpoint, transport } = await rawServer(t, (socket) => {
+    socket.write(`${ok}Transfer-Encoding: chunked\r\n\r\n`);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, timeout + 10);
+  });
+  const request = { method: "GET", path: "/", body: () => "", timeout, stream: () => {} };
+  await assert.rejects(transport.send(endpoint, "", request), { message: `no reply within ${timeout} ms` });
 });
 
 test("a watch keeps the process alive", async (t) => {
