@@ -75,6 +75,25 @@ test("a refusal ends the watch with its error", async (t) => {
   await assert.rejects(connect(t, [node]).space("conv").watch(["a"]).next(), { kind: "unauthorized" });
 });
 
+test("a dropped space ends its calls and its watched keys with the node's reason, and without a retry", async (t) => {
+  const dropped = problem(400, "invalid_argument", 'space "conv" was dropped');
+  const error = { name: "RefusedError", kind: dropped.kind, message: dropped.detail, mayHaveAllocated: false };
+  let stream;
+  const node = await mockNode(t, (_, response, n) => {
+    if (n === 1) (stream = response).write(event("a", 1));
+    else reply(response, dropped);
+    return true;
+  });
+  const conv = connect(t, [node]).space("conv");
+  const watch = conv.watch(["a"]);
+  await watch.next();
+  stream.end(failed("a", dropped));
+  await assert.rejects(Promise.reject((await next(watch)).error), error);
+  await assert.rejects(conv.alloc("a"), error);
+  await assert.rejects(conv.watch(["a"]).next(), error);
+  assert.equal(node.requests.length, 3);
+});
+
 test("a node of 0.4.0 is watched by GET, and left when it reports a problem", async (t) => {
   const node = await mockNode(t, ({ body }, response, n) => {
     if (body.keys) reply(response, problem(404, "not_found"));

@@ -20,6 +20,7 @@ import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
 
 @Timeout(value = 60, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
 class WatchTest {
@@ -115,6 +116,26 @@ class WatchTest {
         try (MockNode node = new MockNode(request -> request.refuse(401, "unauthorized"))) {
             Watch watch = node.space().watch(List.of("a"));
             assertEquals("unauthorized", assertThrows(RefusedException.class, () -> watch.iterator().next()).kind());
+        }
+    }
+
+    @Test
+    void aDroppedSpaceEndsItsCallsAndWatchedKeysWithoutARetry() throws Exception {
+        String reason = "space \"conv\" was dropped";
+        Map<String, Object> dropped = Map.of("status", 400, "kind", "invalid_argument", "detail", reason);
+        String end = "event: problem\ndata: " + Json.write(Map.of("key", "a", "error", dropped)) + "\n\n";
+        MockNode.Interceptor drops =
+                request -> request.n() == 1 ? request.reply(200, end) : request.reply(400, Json.write(dropped));
+        try (MockNode node = new MockNode(drops)) {
+            Space conv = node.space();
+            Result<Long> last = conv.watch(List.of("a")).iterator().next();
+            Executable newWatch = () -> conv.watch(List.of("a")).iterator().next();
+            for (Executable use : List.<Executable>of(last::get, () -> conv.alloc("a"), newWatch)) {
+                RefusedException error = assertThrows(RefusedException.class, use);
+                assertEquals(List.of("invalid_argument", reason, false),
+                        List.of(error.kind(), error.getMessage(), error.mayHaveAllocated()));
+            }
+            assertEquals(3, node.requests.size());
         }
     }
 
