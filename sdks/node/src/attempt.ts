@@ -61,7 +61,7 @@ export class Attempt {
     detour: boolean,
     private readonly head: Entry,
     private jobs: Job[],
-    /** Whether the request has no room for more keys. */
+    /** Whether the request could hold no more keys. */
     private readonly full: boolean,
   ) {
     const { state, choice, owner } = route;
@@ -255,7 +255,7 @@ export class Attempt {
     const causes = [...retries.values()];
     // A node that is cut off reports its own Set as down, so the first such report only sends the jobs elsewhere.
     const credible = state.down || !choice?.owns(this.#node) || this.jobs.some((job) => job.detour);
-    const blamed = causes.find((cause) => (cause.setDown && credible ? state.doubtsNode(now) : !cause.overloaded));
+    const blamed = causes.find((cause) => (cause.setDown && credible ? state.suspectsNode(now) : !cause.overloaded));
     if (blamed && choice) {
       choice.avoid(now, this.#node, blamed);
       this.cluster.leaveAddress(blamed, request);

@@ -16,7 +16,7 @@ export interface Answer {
   keys: number;
   /** Whether the node has reported congestion. */
   congested: boolean;
-  /** Whether the request had no room for more keys. */
+  /** Whether the request could hold no more keys. */
   full: boolean;
 }
 

@@ -4,8 +4,8 @@ import { Window } from "./window.js";
 import { writes } from "./wire.js";
 
 // Times are in milliseconds.
-const doubtAfter = 1000;
-const doubtEvery = 5000;
+const suspectAfter = 1000;
+const suspectEvery = 5000;
 
 /** What the client has learned about how much it may send to one Set. Keys without a route share one. */
 export class SetState {
@@ -18,7 +18,7 @@ export class SetState {
   readonly #exact = new Window();
   readonly #reads = new Window();
   #served = -Infinity;
-  #doubted = -Infinity;
+  #suspected = -Infinity;
 
   /** The delays of the three kinds of calls differ by orders of magnitude, so each has its own window. */
   windowOf(operation: Operation, exact: boolean): Window {
@@ -37,9 +37,9 @@ export class SetState {
    * Reports whether to ask another node about a Set that is said to be down. A node that is cut off
    * says so of every Set, and differs from a healthy one only in that it serves nothing.
    */
-  doubtsNode(now: number): boolean {
-    if (now - this.#served < doubtAfter || now - this.#doubted < doubtEvery) return false;
-    this.#doubted = now;
+  suspectsNode(now: number): boolean {
+    if (now - this.#served < suspectAfter || now - this.#suspected < suspectEvery) return false;
+    this.#suspected = now;
     return true;
   }
 }

@@ -7,11 +7,11 @@ import { Client } from "../dist/src/index.js";
 import { SetState } from "../dist/src/setstate.js";
 import { connect, mockNode, problem, reply } from "./mock.mjs";
 
-test("a report of a down Set is doubted rarely, and only while nothing is served", () => {
+test("a node that reports a down Set is suspected rarely, and only while nothing is served", () => {
   const state = new SetState();
   state.served(0);
   assert.deepEqual(
-    [999, 1000, 5999, 6000].map((now) => state.doubtsNode(now)),
+    [999, 1000, 5999, 6000].map((now) => state.suspectsNode(now)),
     [false, true, false, true],
   );
 });

@@ -36,7 +36,7 @@ final class Attempt {
     private final Cluster.Node node;
     private final boolean old;
     private final List<Job> jobs;
-    /** Whether the request has no room for more keys. */
+    /** Whether the request could hold no more keys. */
     private final boolean full;
     private final IntConsumer onOverdue;
     private Entry head;
@@ -158,7 +158,7 @@ final class Attempt {
         boolean own = route.choice() != null && route.choice().owns(node);
         boolean credible = state.down || !own || jobs.stream().anyMatch(job -> job.detour);
         for (Failure cause : retries.values()) {
-            if (cause.setDown && credible ? state.doubtsNode(now) : !cause.overloaded) {
+            if (cause.setDown && credible ? state.suspectsNode(now) : !cause.overloaded) {
                 cluster.avoid(route.choice(), node, cause, connection);
                 break;
             }

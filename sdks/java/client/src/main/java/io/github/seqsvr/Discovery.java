@@ -162,14 +162,14 @@ final class Discovery {
         }
     }
 
-    /** {@code error} is null if the node has passed. */
+    /** {@code error} is null if the check has succeeded. */
     private synchronized void checked(Cluster.Node node, String error) {
-        boolean passed = error == null;
+        boolean succeeded = error == null;
         node.checkError = error;
         node.checking = false;
         node.checkedAt = Threads.now();
-        node.failedChecks = passed ? 0 : node.failedChecks + 1;
-        if (passed) {
+        node.failedChecks = succeeded ? 0 : node.failedChecks + 1;
+        if (succeeded) {
             node.reachable = true;
             node.everReached = true;
         }

@@ -148,7 +148,7 @@ final class Dispatcher implements Backend {
         for (Batch batch = take(crew); batch != null; batch = take(crew)) {
             Batch held = batch;
             LaneName name = batch.lane.name;
-            boolean full = !hasRoom(batch, batch.jobs.stream().mapToInt(Job::size).sum());
+            boolean full = !canGrow(batch, batch.jobs.stream().mapToInt(Job::size).sum());
             Attempt attempt = new Attempt(cluster, name.route, name.detour, batch.jobs, full, n -> retire(crew, held, n));
             List<Object> outcomes = attempt.send();
             if (attempt.isOverdue()) {
@@ -183,11 +183,11 @@ final class Dispatcher implements Backend {
         lane.requests++;
         Batch batch = new Batch(lane, new ArrayList<>(), new ArrayList<>());
         int bytes = 0;
-        while (!lane.ready.isEmpty() && hasRoom(batch, bytes)) {
+        while (!lane.ready.isEmpty() && canGrow(batch, bytes)) {
             Line line = lane.ready.remove();
             batch.lines.add(line);
             for (Job job : line.jobs) {
-                if (!job.group.equals(lane.name.group) || !hasRoom(batch, bytes)) {
+                if (!job.group.equals(lane.name.group) || !canGrow(batch, bytes)) {
                     break;
                 }
                 if (job.entry.isSendable()) {
@@ -201,7 +201,7 @@ final class Dispatcher implements Backend {
         return batch;
     }
 
-    private static boolean hasRoom(Batch batch, int bytes) {
+    private static boolean canGrow(Batch batch, int bytes) {
         return batch.jobs.size() < batch.lane.name.limit && bytes < Cluster.MAX_KEY_LIST_BYTES;
     }
 

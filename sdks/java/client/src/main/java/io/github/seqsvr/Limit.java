@@ -24,7 +24,7 @@ final class Limit {
      * @param sent when the request was written
      * @param keys how many keys the reply has served, which may be 0
      * @param congested whether the node has reported congestion
-     * @param full whether the request had no room for more keys
+     * @param full whether the request could hold no more keys
      */
     record Answer(long sent, int keys, boolean congested, boolean full) {}
 

@@ -3,8 +3,8 @@ package io.github.seqsvr;
 /** What the client has learned about how much it may send to one Set. Keys without a route share one. */
 final class SetState {
     // Times are in milliseconds.
-    private static final int DOUBT_AFTER = 1000;
-    private static final int DOUBT_EVERY = 5000;
+    private static final int SUSPECT_AFTER = 1000;
+    private static final int SUSPECT_EVERY = 5000;
 
     final Budget budget = new Budget();
     final Dispatcher.Crew crew = new Dispatcher.Crew();
@@ -15,7 +15,7 @@ final class SetState {
     final Window exact = new Window(Threads::tryStart);
     final Window reads = new Window(Threads::tryStart);
     private volatile long served = Threads.NEVER;
-    private long doubted = Threads.NEVER;
+    private long suspected = Threads.NEVER;
 
     /** Records a reply that has served a key. */
     void served(long now) {
@@ -28,11 +28,11 @@ final class SetState {
      * Tells whether to ask another node about a Set that is said to be down. A node that is cut off
      * says so of every Set, and differs from a healthy one only in that it serves nothing.
      */
-    synchronized boolean doubtsNode(long now) {
-        if (now - served < DOUBT_AFTER || now - doubted < DOUBT_EVERY) {
+    synchronized boolean suspectsNode(long now) {
+        if (now - served < SUSPECT_AFTER || now - suspected < SUSPECT_EVERY) {
             return false;
         }
-        doubted = now;
+        suspected = now;
         return true;
     }
 }

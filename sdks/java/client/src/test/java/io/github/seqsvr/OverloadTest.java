@@ -32,10 +32,10 @@ class OverloadTest {
     static final long FUTURE = Long.MAX_VALUE / 4;
 
     @Test
-    void aReportOfADownSetIsDoubtedRarelyAndOnlyWhileNothingIsServed() {
+    void aNodeThatReportsADownSetIsSuspectedRarelyAndOnlyWhileNothingIsServed() {
         SetState state = new SetState();
         state.served(0);
-        assertEquals(List.of(false, true, false, true), Stream.of(999, 1000, 5999, 6000).map(state::doubtsNode).toList());
+        assertEquals(List.of(false, true, false, true), Stream.of(999, 1000, 5999, 6000).map(state::suspectsNode).toList());
     }
 
     /** {@code fails} takes a key and the request's number. */
