@@ -52,7 +52,7 @@ final class Discovery {
         followSwitch();
         long now = Threads.now();
         checkNodes(now, silent);
-        if (installed && !cluster.pinned && !hints.congested()) {
+        if (!hints.congested()) {
             seedCheck.startIfDue(now);
         }
         if (hints.set().isEmpty() || now < fetchAt) {
@@ -125,9 +125,6 @@ final class Discovery {
         if (installed || nodes.values().stream().anyMatch(node -> node.reachable)) {
             router.install(spaces, List.copyOf(sets.values()), cluster, nodes);
             cluster.leaveSeedsExcept(nodes.values());
-            if (!installed) {
-                seedCheck.postpone(Threads.now());
-            }
             installed = true;
         }
     }
@@ -165,14 +162,14 @@ final class Discovery {
         }
     }
 
-    /** {@code error} is null if the node has passed. */
+    /** {@code error} is null if the check has succeeded. */
     private synchronized void checked(Cluster.Node node, String error) {
-        boolean passed = error == null;
+        boolean succeeded = error == null;
         node.checkError = error;
         node.checking = false;
         node.checkedAt = Threads.now();
-        node.failedChecks = passed ? 0 : node.failedChecks + 1;
-        if (passed) {
+        node.failedChecks = succeeded ? 0 : node.failedChecks + 1;
+        if (succeeded) {
             node.reachable = true;
             node.everReached = true;
         }
