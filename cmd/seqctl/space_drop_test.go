@@ -180,6 +180,9 @@ func TestCallsAndWatchesOnADroppedSpaceEndInEveryProtocol(t *testing.T) {
 	expectRun(t, at.RPC, "", "space drop trial --force --yes", 0)
 
 	awaitEvent("was dropped")
+	if event := events.Text(); strings.Contains(event, "key trial/") || strings.Count(event, "correct the call") != 1 {
+		t.Errorf("the event repeats the error of one forwarded key: %s", event)
+	}
 	for refused := false; !refused; {
 		news, err := watch.Next(ctx)
 		testenv.Must(t, err)

@@ -78,7 +78,11 @@ func (a *API) watch(x *exchange) (any, error) {
 		return nil, err
 	}
 	// Any other final error may concern only some of the keys. The client learns which when it reconnects.
-	if x.r.Context().Err() == nil && (dispatch.Retryable(err) || status.IsDroppedSpace(err, x.Items[0].Space.Name)) {
+	switch space := x.Items[0].Space.Name; {
+	case x.r.Context().Err() != nil:
+	case status.IsDroppedSpace(err, space):
+		s.sendEnd(status.DroppedSpace(space)) // The forwarded error names only one of the keys.
+	case dispatch.Retryable(err):
 		s.sendEnd(err)
 	}
 	return nil, nil // the HTTP status has been sent
