@@ -1,12 +1,13 @@
-"""A client with routes goes on asking its seeds which cluster they name."""
+"""A busy client goes on asking its seeds which cluster they name."""
 
 import asyncio
 import time
 from functools import partial
 
 import pytest
-from stubs import repeat, routed, until
+from stubs import client_of, repeat, routed, stubs, table, until
 
+import seqsvr
 from seqsvr._nodes import Nodes
 
 
@@ -30,6 +31,27 @@ async def test_a_busy_client_and_its_watch_follow_a_balancer_that_keeps_old_conn
     (warning,) = caplog.messages
     assert "changed from one to two" in warning
     assert not any("authorization" in seen.headers for seen in seed.seen if seen.method == "HEAD")
+
+
+@pytest.mark.parametrize("routes", ["hidden", "unusable"])
+async def test_a_client_without_routes_follows_a_balancer_that_keeps_old_connections(routes, caplog):
+    async with stubs(2) as (seed, node), client_of(seed) as client:
+        seed.table, node.cluster = table(node.address) if routes == "unusable" else None, "other"
+        await until(lambda: routes == "hidden" or node.accepted, calls(client))
+        await calls(client)()
+        seed.cluster = "two"
+        await until(lambda: caplog.messages, calls(client))
+        assert (await calls(client)()).first == 1
+    (warning,) = caplog.messages
+    assert "changed from one to two" in warning
+
+
+async def test_a_client_that_has_learned_no_cluster_id_sends_no_check():
+    async with stubs(1) as (seed,), client_of(seed) as client:
+        seed.status = 503
+        with pytest.raises(seqsvr.UnavailableError):
+            await client.space("uid").alloc(1, timeout=0.3)
+        assert seed.count("HEAD") == 0
 
 
 async def test_a_connection_that_was_busy_during_a_switch_is_not_used_again(caplog):

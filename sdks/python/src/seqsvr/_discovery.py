@@ -53,8 +53,8 @@ class Discovery:
             self.forget()
         now = time.monotonic()
         self._check_nodes(now, silent)
-        if self._installed and now >= self._seed_check.due and not request.congested and not request.receive:
-            self._seed_check.start(now)
+        if not request.congested and not request.receive:
+            self._seed_check.start_if_due(now)
         if len(request.routes) < 3 or now < self._fetch_at:
             return
         lag = 0 if request.routes == self._up_to_date else self._lag(request.routes)
@@ -124,8 +124,6 @@ class Discovery:
         if self._installed or any(node.reachable for node in self._nodes.values()):
             self._router.install(self._table, self._transport.nodes, self._nodes)
             self._transport.pool.retire(seed for seed in self._transport.nodes.seeds if seed not in self._nodes.values())
-            if not self._installed:
-                self._seed_check.schedule(time.monotonic())
             self._installed = True
 
     def forget(self) -> None:

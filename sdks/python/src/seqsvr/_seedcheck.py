@@ -1,7 +1,9 @@
-"""Notices that the seeds name another cluster, although routed calls no longer go to them."""
+"""Notices that the seeds name another cluster.
+
+Calls do not show such a change, because they go to discovered nodes, or use connections from before the change.
+"""
 
 import itertools
-import math
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -23,15 +25,11 @@ class SeedCheck:
         self._spawn = spawn
         self._turns = itertools.cycle(self._nodes.seeds)
         self._asking = 0
-        self.due = math.inf
+        self._due = time.monotonic() + CHECK_EVERY
 
-    def schedule(self, now: float) -> None:
-        if not self._nodes.pinned:
-            self.due = now + CHECK_EVERY
-
-    def start(self, now: float) -> None:
-        if self._asking == 0:
-            self.schedule(now)
+    def start_if_due(self, now: float) -> None:
+        if now >= self._due and self._asking == 0 and self._nodes.cluster_id and not self._nodes.pinned:
+            self._due = now + CHECK_EVERY
             self._ask(next(self._turns), first=True)
 
     def _ask(self, seed: Node, first: bool) -> None:
