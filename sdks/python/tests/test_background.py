@@ -101,6 +101,16 @@ def test_a_name_that_does_not_resolve_is_the_cause(monkeypatch: pytest.MonkeyPat
         client.space("conv").alloc("a", timeout=1)
 
 
+def test_a_thread_that_cannot_start_is_the_cause(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(*args: object) -> None:
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr("seqsvr._addresses.start_thread", fail)
+    client = seqsvr.Client(urls="http://localhost:1", attempt_timeout=60)
+    with client, pytest.raises(seqsvr.UnavailableError, match="can't start new thread"):
+        client.space("conv").alloc("a", timeout=1)
+
+
 def test_a_forked_child_makes_request_ids_of_its_own() -> None:
     parent = new_request_id()
     if (child := os.fork()) == 0:

@@ -133,7 +133,7 @@ class Connection(asyncio.Protocol):
         async def run() -> None:
             try:
                 await try_addresses()
-            except (OSError, ValueError) as error:
+            except Exception as error:  # If the loop has been closed, the cleanup of a handshake raises RuntimeError.
                 self.error = None  # this is more precise than what connection_lost has recorded
                 message = f"cannot connect: {error}"
                 if getattr(error, "verify_code", None) in _UNTRUSTED:

@@ -13,11 +13,7 @@ def spawn(loop: asyncio.AbstractEventLoop, work: Callable[[], Awaitable[None]]) 
 
     async def run() -> None:
         await asyncio.sleep(0)
-        try:
-            await work()
-        except RuntimeError:  # The cleanup of an unfinished handshake tries to use the loop.
-            if not loop.is_closed():
-                raise
+        await work()
 
     coroutine = run()
     coroutine.send(None)  # The loop may never run again, and Python warns of a coroutine that has not begun.
