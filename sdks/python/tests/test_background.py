@@ -1,6 +1,7 @@
 """Tests of the blocking client's background thread, and of name resolution."""
 
 import asyncio
+import contextlib
 import json
 import os
 import socket
@@ -8,7 +9,7 @@ import subprocess
 import sys
 import threading
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -109,6 +110,38 @@ def test_a_thread_that_cannot_start_is_the_cause(monkeypatch: pytest.MonkeyPatch
     client = seqsvr.Client(urls="http://localhost:1", attempt_timeout=60)
     with client, pytest.raises(seqsvr.UnavailableError, match="can't start new thread"):
         client.space("conv").alloc("a", timeout=1)
+
+
+def failing_twice(error: type[BaseException]) -> Callable[[], str]:
+    """Returns a token function that fails as many requests as a queue may have in flight."""
+    failures = [error] * 2
+
+    def token() -> str:
+        if failures:
+            raise failures.pop()
+        return "t"
+
+    return token
+
+
+def test_a_cancelled_token_function_fails_only_its_own_calls(node: Node) -> None:
+    with seqsvr.Client(urls=node.url, token=failing_twice(asyncio.CancelledError), attempt_timeout=60) as client:
+        for key in "ab":
+            with pytest.raises(seqsvr.RefusedError, match="no usable token: CancelledError"):
+                client.space("conv").alloc(key)
+        client.space("conv").alloc("a")
+    assert node.keys == ["a"]
+
+
+def test_an_interrupted_token_function_stops_the_loop_and_its_call_goes_on_with_the_loop(node: Node) -> None:
+    client = seqsvr.AsyncClient(urls=node.url, token=failing_twice(KeyboardInterrupt), attempt_timeout=60)
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        call = loop.create_task(client.space("conv").alloc("a"))
+        for _ in range(2):
+            with pytest.raises(KeyboardInterrupt):
+                loop.run_until_complete(call)
+        assert loop.run_until_complete(call).first == 1
+        loop.run_until_complete(client.close())
 
 
 def test_a_forked_child_makes_request_ids_of_its_own() -> None:

@@ -99,6 +99,9 @@ class Transport:
         except (RefusedError, RetryableError) as error:
             done(error)
             return
+        except KeyboardInterrupt:  # The application may run the loop again, and the request must not hold its keys then.
+            done(RetryableError("the token function was interrupted"))
+            raise
         idle = self.pool.take(node) if request.pooled else None
         connection = request.connection = idle or Connection()
         self._busy.add(connection)
@@ -257,7 +260,9 @@ class Transport:
     def _headers(self, node: Node) -> str:
         try:
             token = self._credentials.token()
-        except (Exception, SystemExit) as error:  # the user's function, whose message might contain the token
+        except KeyboardInterrupt:
+            raise
+        except BaseException as error:  # the user's function, whose message might contain the token
             raise invalid(f"the token function gave no usable token: {type(error).__name__}") from None
         headers = f"Host: {node.authority}\r\nContent-Type: application/json\r\n"
         if token:
