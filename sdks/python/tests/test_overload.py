@@ -27,11 +27,11 @@ DOWN = {"status": 503, "kind": "unavailable", "detail": "Set s2 is down", "remed
 OVERLOADED = {"status": 429, "kind": "busy", "detail": "overloaded", "remedy": "wait", "overloaded": True}
 
 
-def test_a_report_of_a_down_set_is_doubted_rarely_and_only_while_nothing_is_served() -> None:
+def test_a_node_that_reports_a_down_set_is_suspected_rarely_and_only_while_nothing_is_served() -> None:
     with contextlib.closing(asyncio.new_event_loop()) as loop:
         state = SetState(loop)
         state.served(0)
-        assert [state.doubts_node(now) for now in (0.999, 1, 5.999, 6)] == [False, True, False, True]
+        assert [state.suspects_node(now) for now in (0.999, 1, 5.999, 6)] == [False, True, False, True]
 
 
 @contextlib.contextmanager

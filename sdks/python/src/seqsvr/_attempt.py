@@ -319,7 +319,7 @@ class Attempt:
         own = self._choice is not None and self._choice.owns(self._request.node)
         credible = self._state.down or not own or any(job.detour for job in self._jobs)
         reported = any(problem.get("set_down") for problem in retries.values())
-        if reported and (not credible or self._state.doubts_node(now)):
+        if reported and (not credible or self._state.suspects_node(now)):
             self._transport.avoid(self._request, AVOID_ANSWERED)
         prompt = all(problem["status"] not in (429, 504) for problem in retries.values()) or self._state.budget.spend_spare(now)
         earliest_answer = now + LONG_BACKOFF_MAX + (self._window.latency.bound if self._window else 0)

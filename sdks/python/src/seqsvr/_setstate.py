@@ -7,8 +7,8 @@ from ._budget import Budget
 from ._window import Window
 from ._wire import Lane
 
-DOUBT_AFTER = 1.0
-DOUBT_EVERY = 5.0
+SUSPECT_AFTER = 1.0
+SUSPECT_EVERY = 5.0
 WRITES = ("alloc", "advance")
 
 
@@ -20,7 +20,7 @@ class SetState:
         self.down = False
         """Whether a node has reported the Set as down since it last served a key."""
         self._ordinary, self._exact, self._reads = Window(loop), Window(loop), Window(loop)
-        self._served = self._doubted = -math.inf
+        self._served = self._suspected = -math.inf
 
     def window_of(self, lane: Lane, exact: bool) -> Window:
         """The delays of the three kinds of calls differ by orders of magnitude, so each has its own window."""
@@ -34,14 +34,14 @@ class SetState:
         self.down = False
         self.budget.earn()
 
-    def doubts_node(self, now: float) -> bool:
+    def suspects_node(self, now: float) -> bool:
         """Reports whether to ask another node about a Set that is said to be down.
 
         A node that is cut off says so of every Set, and differs from a healthy one only in that it serves nothing.
         """
-        if now - self._served < DOUBT_AFTER or now - self._doubted < DOUBT_EVERY:
+        if now - self._served < SUSPECT_AFTER or now - self._suspected < SUSPECT_EVERY:
             return False
-        self._doubted = now
+        self._suspected = now
         return True
 
     def close(self) -> None:
