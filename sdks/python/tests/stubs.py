@@ -98,6 +98,11 @@ async def stubs(count):
     try:
         yield started
     finally:
+        # asyncio leaks a connection whose server closes between the accept and the start of its handler, three turns later.
+        for server in servers:
+            asyncio.get_running_loop().remove_reader(server.sockets[0])
+        for _ in range(4):
+            await asyncio.sleep(0)
         for server in servers:
             server.close()
 
