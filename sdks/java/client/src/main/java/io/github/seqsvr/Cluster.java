@@ -48,6 +48,8 @@ final class Cluster {
         String checkError;
         /** Whether the application has configured the URL. */
         final boolean seed;
+        /** Whether the latest routes list the URL as the address of a node. */
+        private volatile boolean advertised;
         /** It belongs to the Pool. */
         final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
         private final String prefix;
@@ -235,7 +237,8 @@ final class Cluster {
             }
         }
         for (Node node : known.values()) {
-            if (found.containsValue(node)) {
+            node.advertised = found.containsValue(node);
+            if (node.advertised) {
                 continue;
             }
             // Only the nodes of the table are checked, so no seed outside it may wait for that.
@@ -378,7 +381,9 @@ final class Cluster {
     String askId(Node seed) {
         Connection connection = null;
         try {
-            connection = connect(seed, Request.background(Purpose.CHECK, ""));
+            // Each lookup keeps an address in the JVM's cache, which would hide a node's restart at a new address.
+            // The name of a node cannot be pointed at another cluster anyway, because the node's peers use it.
+            connection = connectToAny(seed, !seed.advertised, Request.background(Purpose.CHECK, ""));
             connection.exchange(probeHead(seed), "");
             return connection.header("seqsvr-cluster-id");
         } catch (IOException | RuntimeException e) {
@@ -460,8 +465,11 @@ final class Cluster {
      * because a lookup has no timeout, and must not hold up a call that a seed could serve.
      */
     private Connection connect(Node node, Request request) throws IOException {
+        return connectToAny(node, node.seed || request.purpose == Purpose.CHECK, request);
+    }
+
+    private Connection connectToAny(Node node, boolean looksUp, Request request) throws IOException {
         SocketException refusal = null;
-        boolean looksUp = node.seed || request.purpose == Purpose.CHECK;
         for (InetAddress address : looksUp ? node.addresses.resolve() : node.addresses.recall()) {
             try {
                 return connect(node, address, request);

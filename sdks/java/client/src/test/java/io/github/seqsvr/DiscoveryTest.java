@@ -4,7 +4,11 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.File;
 import java.io.IOException;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -18,6 +22,7 @@ import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
 
 /** Tests what a client with routes does with its seeds, the discovered addresses and its connections. */
 @Timeout(value = 30, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
@@ -157,6 +162,51 @@ class DiscoveryTest {
         seed.target = after.node;
         callUntil(conv, () -> after.wasCalledAt(seed.address));
         assertTrue(logged.get(1).startsWith("WARNING the cluster ID has changed from before to after"));
+    }
+
+    @Test
+    void theCheckLooksUpTheNameOfABalancerButNotOfANode(@TempDir Path dir) throws Exception {
+        Path hosts = dir.resolve("hosts");
+        String classes = Path.of(Cluster.class.getProtectionDomain().getCodeSource().getLocation().toURI()).toString();
+        Process jvm = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString(),
+                "-Djdk.net.hosts.file=" + hosts, "-Dsun.net.inetaddr.ttl=0",
+                "-cp", classes + File.pathSeparator + System.getProperty("java.class.path"),
+                DiscoveryTest.class.getName(), hosts.toString()).redirectErrorStream(true).start();
+        resources.add(jvm::destroyForcibly);
+        String output = new String(jvm.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
+        assertEquals(0, jvm.waitFor(), output);
+    }
+
+    /** Runs the test above, in a JVM that takes its names from the given file. */
+    public static void main(String[] args) {
+        try {
+            new DiscoveryTest().moveNames(Path.of(args[0]));
+            System.exit(0);
+        } catch (Exception | AssertionError e) {
+            e.printStackTrace();
+            System.exit(1);
+        }
+    }
+
+    private void moveNames(Path hosts) throws Exception {
+        Files.writeString(hosts, "127.0.0.1 localhost node.test balancer.test\n");
+        MockCluster cluster = new MockCluster("id", 0);
+        String node = "node.test:" + cluster.node.port;
+        String balancer = "balancer.test:" + cluster.node.port;
+        cluster.addresses = List.of(node);
+        Space conv = open(options().urls("http://" + node, "http://" + balancer).discovery(true));
+        callUntil(conv, () -> cluster.requests("/v1/routes", node).size() + cluster.requests("/v1/routes", balancer).size() > 0);
+        awaitChecks(conv, cluster, node);
+        Files.writeString(hosts, "127.0.0.1 localhost\n");
+        awaitChecks(conv, cluster, node);
+        int checks = cluster.requests("/v1/", balancer).size();
+        awaitChecks(conv, cluster, node);
+        assertEquals(checks, cluster.requests("/v1/", balancer).size());
+    }
+
+    private static void awaitChecks(Space space, MockCluster cluster, String seed) throws InterruptedException {
+        int before = cluster.requests("/v1/", seed).size();
+        callUntil(space, () -> cluster.requests("/v1/", seed).size() >= before + 3);
     }
 
     @Test
