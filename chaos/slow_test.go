@@ -51,7 +51,7 @@ func (e *evidence) causes() (fits []string) {
 	rows := map[string]bool{
 		"paused node": wasPaused,
 		"election":    election,
-		"slow disk":   main == "stores" && !election && call.NodeTime > call.Duration/2,
+		"slow disk":   main == "stores" && !election && (call.NodeTime > call.Duration/2 || call.Attempts > 1),
 		"surge":       main == "queue" || !wasPaused && !election && call.Queued > call.Duration*3/4,
 		"slow link":   !wasPaused && main == "" && call.Duration-call.Queued-call.NodeTime > call.Duration/4,
 	}
