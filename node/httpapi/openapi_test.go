@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/internal/top"
 	"github.com/seqsvr/seqsvr/node/httpapi"
 )
 
@@ -27,6 +29,19 @@ func TestOpenAPIDocumentListsEveryRoute(t *testing.T) {
 	if !slices.Equal(described, served) {
 		t.Errorf("described:\n%q\nserved:\n%q", described, served)
 	}
+}
+
+// A healthy node lists no slow entries, so the test of the responses seldom sees one.
+func TestOpenAPIDocumentDescribesASlowEntry(t *testing.T) {
+	var doc, entry map[string]any
+	testenv.Must(t, json.Unmarshal(httpapi.OpenAPI, &doc))
+	encoded, err := json.Marshal(top.Slow{
+		Node: "a1", Protocol: "http", Operation: "alloc", User: "app", Space: "chat", Keys: 2, Result: "ok",
+		TotalMS: 412.3, Cause: "stores", CausesMS: map[string]float64{"stores": 400, "other": 12.3},
+	})
+	testenv.Must(t, err)
+	testenv.Must(t, json.Unmarshal(encoded, &entry))
+	check(t, "a slow entry", doc, entry, dig(doc, "components", "schemas", "SlowEntry"))
 }
 
 func dig(v map[string]any, path ...string) map[string]any {
@@ -100,7 +115,11 @@ func mismatch(doc map[string]any, v any, schema map[string]any) string {
 			}
 		}
 		for field, value := range x {
-			if why := mismatch(doc, value, dig(schema, "properties", field)); why != "" {
+			described := dig(schema, "properties", field)
+			if described == nil {
+				described = dig(schema, "additionalProperties")
+			}
+			if why := mismatch(doc, value, described); why != "" {
 				return field + ": " + why
 			}
 		}
