@@ -66,8 +66,11 @@ func TestRecentIsLimitedInLengthAndAge(t *testing.T) {
 			sleep(period)
 			l.Add(request(Times{Queue: time.Second}))
 		}
-		if got := l.Recent().Entries; len(got) != keptMax || len(l.kept) != keptMax || got[keptMax-1].EndMs != time.Now().UnixMilli() {
-			t.Errorf("%d entries are reported, and %d kept", len(got), len(l.kept))
+		l.mu.Lock()
+		kept := len(l.kept)
+		l.mu.Unlock()
+		if got := l.Recent().Entries; len(got) != keptMax || kept != keptMax || got[keptMax-1].EndMs != time.Now().UnixMilli() {
+			t.Errorf("%d entries are reported, and %d kept", len(got), kept)
 		}
 		sleep(KeptFor + time.Second)
 		if got := l.Recent().Entries; len(got) != 0 || lines.Len() != 2*keptMax {
