@@ -33,7 +33,7 @@ import (
 // The following events can coincide with these steps. Each is safe for the reason given.
 //
 //   - A reservation is in flight. Once the range is blocked, the node requests no reservation, and does not make the
-//     numbers of a reply available to callers (Raise.publish). The key's floor in the stores is then exactly the last
+//     numbers of a reply available to callers (Raise.wanted). The key's floor in the stores is then exactly the last
 //     number that this process issued. No gap results, whether or not the range migrates.
 //   - A key has a gap that no caller has been told of yet. Such a key has issued nothing above its floor, so the node
 //     releases it at that floor. The key's next owner reports the gap.
@@ -70,7 +70,8 @@ func (k *manager) freezeRanges(ctx context.Context) {
 		}
 		log := k.log.With(zap.Uint64("move", uint64(f.move)), zap.Uint32("part", uint32(f.part)))
 		var items []storelink.Item
-		// If every key's release has succeeded, returned has advanced the phase. Otherwise the range needs a scan.
+		// If every key's release has succeeded, the call of f.returned above has advanced the phase. Otherwise the
+		// range needs a scan.
 		if f.phase == freezeBlocked {
 			if k.t.cfg.Arena.Guard().Wait(ctx) != nil {
 				return

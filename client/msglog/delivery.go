@@ -46,8 +46,8 @@ type delivery struct {
 	unused []*ticket
 	// allocErr is the error of the first allocation that failed. The other conversations still get the message.
 	allocErr error
-	// late holds the conversations that got no number within allocWait. A fan-out tries them again after it has
-	// stored the others. lateErr is the error of the last such allocation.
+	// late holds the conversations that got no number within allocWait, and those that patient has kept from failing.
+	// A fan-out tries them again after it has stored the others. lateErr is the error of the last such allocation.
 	late    []*target
 	lateErr error
 }
@@ -344,9 +344,9 @@ func (d *delivery) finish(ctx context.Context, leave func()) {
 	}
 }
 
-// voidUnused makes one attempt to void the unused numbers. It skips a number that is taken, or that follows a long
-// gap, because a placeholder must obey the same rules as a message. A placeholder inside a long gap would let a slow
-// writer store the next number.
+// voidUnused makes one attempt to void the unused numbers. A placeholder must obey the same rules as a message (see
+// fence.go). voidUnused therefore skips a number that is taken, or that follows a long gap which this writer may not
+// void yet. A placeholder inside a long gap would let a slow writer store the next number.
 func (d *delivery) voidUnused(ctx context.Context) error {
 	positions := make([]position, len(d.unused))
 	for i, c := range d.unused {

@@ -14,8 +14,10 @@ import (
 // directory until the survey is closed.
 //
 // Decide plans from the heads of the copies, which hold only metadata, so a copy that it chooses may prove to be
-// damaged. Prepare then marks that copy as unreadable, and decides again. It treats a refusal in the same way: the
-// refusal's advice is returned only if the copies on which the advice relies are intact.
+// damaged. Prepare then marks that copy as unreadable, and decides again.
+//
+// Decide may also refuse to make a plan, with an error that advises the operator what to do. If that advice relies on
+// certain copies, Prepare verifies them before it returns the error, and decides again if any is damaged.
 func Prepare(ctx context.Context, s *Survey, q Request, scratch string) (*Plan, error) {
 	for ctx.Err() == nil {
 		p, err := Decide(s.Copies, q)
@@ -81,11 +83,12 @@ func (p *Plan) compareCounters(ctx context.Context) error {
 		if p.required(c) {
 			continue
 		}
-		// rest holds the ranges in which no kept copy makes c unnecessary. If any remain, c is kept too.
+		// rest starts as the ranges of c, and loses each range for which a kept copy can replace c. If any range
+		// remains, c is kept too.
 		rest := p.needed(c.Ranges())
 		for _, other := range kept {
-			// A copy that does not account for all numbers of its ranges, such as that of a closed Set, can replace
-			// only a copy of the same cluster that does not account for them either.
+			// The other copy may not account for all numbers issued in its ranges, for example because its Set was
+			// closed. It can then replace c only if c is from the same cluster, and has the same shortcoming.
 			if !p.covers(other) && (other.ID() != c.ID() || p.covers(c)) || !rest.Overlaps(other.Ranges()) {
 				continue
 			}

@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// dirPoll is the time between two looks for new backups in the backup directory.
+	// dirPoll is the interval at which the Uploader checks the backup directory for new backups.
 	dirPoll = time.Second
 	// bucketPoll is the time between two listings of the bucket while there is no new backup. The listings reveal an
 	// unreachable bucket or a deleted object.
@@ -99,8 +99,9 @@ func (u *Uploader) Newest() (url string, made time.Time) {
 	return u.folder.URL.String(), made
 }
 
-// Run keeps the bucket up to date until ctx ends. It runs a round whenever the list of local backups changes, and
-// otherwise when the next one is due. The function own describes the data that the store has at that moment.
+// Run keeps the bucket up to date until ctx ends. It works in rounds, each of which lists the bucket, uploads the
+// missing backups and deletes the expired ones. A round starts when the list of local backups changes, and otherwise
+// after bucketPoll or retryAfter. The function own describes the data that the store has at that moment.
 func (u *Uploader) Run(ctx context.Context, own func() Data) {
 	defer u.folder.Close()
 	var synced []string
