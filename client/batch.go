@@ -40,8 +40,8 @@ type sentBatch struct {
 	// batch holds the operations in request order. An entry becomes nil when it is
 	// answered. The node's mutex guards this field and those below.
 	batch []*op
-	// replied is set once the batch has received a reply or failed. The WithInFlight limit counts
-	// only batches without this flag.
+	// replied is set once the batch has received a reply, has failed or has become overdue. The WithInFlight limit
+	// counts only batches without this flag.
 	replied bool
 	started Started
 	gaveUp  bool
@@ -76,9 +76,10 @@ func (n *node) newBatchLocked(l *lane, batch []*op, now time.Time) *sentBatch {
 	return t
 }
 
-// serverWait returns the longest that the server should wait for a batch's keys. When that time ends,
-// the commit of an allocation goes on, but a read is canceled. Distant stores might thus never answer a read.
-// Reads therefore get more time with each retry, and at least as much as their Set usually needs.
+// serverWait returns the longest that the server should wait for a batch's keys. When that time ends, the commit of
+// an allocation goes on, but a read is canceled. With a fixed limit, a read from distant stores might thus never
+// succeed. A read that is retried after BUSY therefore gets more time with each retry. In an exact space, a read also
+// gets at least overdueAfter, which reflects how long its Set usually needs.
 func serverWait(batch []*op, overdueAfter time.Duration) time.Duration {
 	if !batch[0].method.reads() {
 		return serverWaitMax

@@ -35,7 +35,8 @@ type call struct {
 	// call that reuses this struct. ticking is true until it expires.
 	tick    *time.Timer
 	ticking atomic.Bool
-	// slow is set once the call has lasted too long for the fast path (awaitBriefly).
+	// slow is set once the call has lasted too long for the fast path (awaitBriefly). It is set from the start if the
+	// call relies on a default timeout that is shorter than briefWait.
 	slow bool
 
 	ready    []*op
@@ -100,8 +101,9 @@ func (k *call) begin(ctx context.Context, trace *callTrace) {
 	k.slow = k.ownTimer && k.timeout < briefWait
 }
 
-// run returns once every operation has its outcome. It waits for one attempt of an operation at a
-// time. It retries only an operation that was never sent, was refused, or is idempotent.
+// run returns once every operation has its outcome. It retries only an operation that was never sent, was refused, or
+// is idempotent. An operation has one current attempt at a time, but in an exact space an earlier, overdue attempt
+// may still supply the result (see collect).
 func (k *call) run() {
 	defer k.end()
 	if err := k.ctx.Err(); err != nil {
@@ -328,9 +330,11 @@ func (k *call) route(o *op, prev *node) *node {
 	return o.node
 }
 
-// setExact records the kind of the operation's space. In an exact space, every allocation gets a
-// request ID. It keeps that ID for all attempts, on any node, so the stores number it once. If
-// the stores may have evicted the ID, they refuse it. The operation then fails if it has an unanswered attempt.
+// setExact records the kind of the operation's space. In an exact space, every allocation gets a request ID. The
+// operation keeps that ID for its attempts on all nodes, so that the stores allocate only once.
+//
+// If the stores may have evicted the ID, they refuse it. The operation then fails if an earlier attempt may have
+// allocated. Otherwise, if the client has generated the ID, settle retries the operation with a new ID.
 func (k *call) setExact(o *op, exact bool) {
 	o.exact = exact
 	if exact && o.method == methodAlloc && !o.hasID {

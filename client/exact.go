@@ -19,8 +19,9 @@ const (
 	overdueAfterMin  = 250 * time.Millisecond
 	overdueDoublings = 3
 	overdueAfterMax  = overdueAfterMin << overdueDoublings
-	// The client avoids a node for avoidFailed if the node did not reply. It uses the shorter
-	// avoidSlow if the node could not commit, which may be due only to a leader election.
+	// If a batch is overdue and its node is silent, the client avoids the node for avoidFailed. It uses the shorter
+	// avoidSlow if the node still replies but does not commit, or if an attempt fails with an error (see
+	// avoidIfFailed). The cause may then be only a leader election.
 	avoidFailed = 10 * time.Second
 	avoidSlow   = time.Second
 )

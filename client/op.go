@@ -30,7 +30,8 @@ func (m method) reads() bool { return m != methodAlloc && m != methodAdvance }
 type op struct {
 	call  *call
 	index int
-	// The following fields describe the request. Once set, they do not change between attempts.
+	// The following fields describe the request. Once set, they do not change between attempts, except that the
+	// client replaces a generated request ID that has expired (see call.settle).
 	key    Key
 	id     terms.Key
 	space  *terms.Space
@@ -49,8 +50,8 @@ type op struct {
 	series *series
 	rank   int
 
-	// busyWaits is copied from the history when the operation is queued, because the goroutine that
-	// sends it must not read the history.
+	// busyWaits is the result of waitsIfBusy when the operation was queued. The goroutine that sends the operation
+	// cannot call waitsIfBusy itself, because the caller's goroutine overwrites history.code if it stops waiting.
 	busyWaits int
 
 	// claimed decides whether a queued operation is sent or abandoned, because its caller can give up while
@@ -105,8 +106,8 @@ func (o *op) clone() *op {
 	}
 }
 
-// attempt is the routing and retry state of an operation. Only the caller's goroutine may access
-// it.
+// attempt is the routing and retry state of an operation. Only the caller's goroutine may write to it. While the
+// operation is queued or in flight, other goroutines read some fields, such as set, exact and unknown.
 type attempt struct {
 	// node and set identify where the last attempt was sent.
 	node  *node

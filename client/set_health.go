@@ -140,8 +140,9 @@ func (r *routes) probeNode(ctx context.Context, addr string, req *seqpb.GapsRequ
 	return fmt.Errorf("%s: %w", addr, err)
 }
 
-// givesUpOnDownSets reports whether a call fails the keys of Sets that are down at once. It does so
-// only where waiting would hold up keys of other Sets, and the caller has not asked for extra patience.
+// givesUpOnDownSets reports whether a call fails the keys of a Set that is down at once, instead of waiting for the
+// Set. A call that a node forwards always does so. Any other call does so only if waiting would hold up its keys of a
+// healthy Set, and the caller has not asked to wait by setting a timeout above DefaultBudget.
 func givesUpOnDownSets(ctx context.Context, timeout time.Duration, hasHealthySet bool) bool {
 	_, forwarded := admission.OriginOf(ctx)
 	return forwarded || (hasHealthySet && timeout <= DefaultBudget)
