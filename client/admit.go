@@ -127,8 +127,8 @@ func (p *reservation) fullest() (fullest *share) {
 	highest := 0.0
 	for i := range p.shares {
 		s := &p.shares[i]
-		// If a window is silent, its Set may be down. A call with several windows does not wait there,
-		// because that would hold up its keys of the other Sets.
+		// If a congested window has stopped getting replies, its Set may be down. A call with several windows does
+		// not wait at that window, because that would hold up its keys of the other Sets.
 		if pressure := s.window().Pressure(s.keys); pressure > highest && (len(p.shares) == 1 || !s.window().Silent()) {
 			fullest, highest = s, pressure
 		}

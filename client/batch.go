@@ -19,7 +19,8 @@ type sentBatch struct {
 	l      *lane
 	set    *setState
 	window *admission.ClientWindow
-	// key is one of the keys, for the probe of the Set.
+	// key is one of the batch's keys. If the reply is late, the client uses this key to probe whether the Set is
+	// down.
 	key Key
 	// since is when the batch was sent.
 	since time.Time
@@ -45,13 +46,15 @@ type sentBatch struct {
 	replied bool
 	started Started
 	gaveUp  bool
-	// proceed sends the next batch of a Diff, unless that has happened. It is nil before a partial reply.
+	// proceed is nil unless this is a batch of Diffs that has received a partial reply. The lane's next batch is then
+	// held back for diffHold, and proceed sends it early. If that batch has been sent already, proceed does nothing.
 	proceed func()
 }
 
 const (
-	// diffHold is how long the next batch of Diffs waits after a partial reply. Most Diffs need the stores,
-	// so the partial reply is nearly empty. Sending the next batch at once would keep the batches small.
+	// diffHold is the longest that the next batch of Diffs waits after a partial reply. Most Diffs need the stores,
+	// so the partial reply answers hardly any key. If the next batch went at once, few calls would have joined it,
+	// and the batches would stay small.
 	diffHold = 20 * time.Millisecond
 	// serverWaitMax caps the timeout sent to a server. Older servers may hold a whole batch's reply
 	// for this long. It must be less than strandedAfter, or the client could give up before the
@@ -268,8 +271,8 @@ func isCallerError(err error) bool {
 	return code == seqpb.Code_CODE_INVALID_ARGUMENT || code == seqpb.Code_CODE_UNAUTHORIZED
 }
 
-// charge takes the retries that a reply causes from the retry budget. If the batch is overdue, it has paid
-// for them already.
+// charge takes the retries that a reply causes from the retry budget. An overdue batch is not charged, because the
+// budget has already paid for the second attempts of its keys.
 func (t *sentBatch) charge(ops []*op) {
 	if !t.overdue.Load() {
 		t.set.chargeReply(ops)

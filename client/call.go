@@ -54,8 +54,9 @@ type call struct {
 	// dirty is set once the call has stopped waiting for an operation. Another goroutine may still
 	// write to that operation, so the call's memory must not be reused.
 	dirty bool
-	// If a key that was sent, or refused as busy, runs out of time, missedAt is the key's window. The call tells
-	// that window when it ends. Otherwise missedAt is nil.
+	// missedAt is nil unless a key has run out of time after it was sent, or was refused as busy. It is then the
+	// key's window. When the call ends, it reports the missed deadline to that window as a possible sign of
+	// congestion.
 	missedAt *admission.ClientWindow
 	// finish receives the final outcome of an op; err is nil or an *Error.
 	finish func(o *op, err error)
@@ -78,7 +79,7 @@ type setBacklog struct {
 	held        []*op
 }
 
-// backlog returns a Set's backlog. The pointer is valid only until the next call.
+// backlog returns a Set's backlog. The pointer is valid only until backlog is called again.
 func (k *call) backlog(set string) *setBacklog {
 	for i := range k.backlogs {
 		if k.backlogs[i].set == set {

@@ -33,7 +33,7 @@ type lane struct {
 }
 
 const (
-	// lateAfter is when a batch's reply is late; the replies of a near node usually arrive much sooner.
+	// A batch's reply is late once lateAfter has passed. The replies of a near node usually arrive much sooner.
 	lateAfter = 2 * time.Millisecond
 	// A node counts as near for nearFor after a reply that was not late.
 	nearFor = 10 * time.Second
@@ -44,7 +44,7 @@ const (
 // sendAt returns when the lane may send its next batch, while inFlight others wait for their first reply.
 // The zero time means at once. If ok is false, the batch must wait for a reply. The queue must not be empty.
 func (l *lane) sendAt(opts *options, inFlight int, near bool) (at time.Time, ok bool) {
-	next := l.queue[0] // It stands for all queued operations.
+	next := l.queue[0] // The rules below look only at the first queued operation.
 	switch {
 	case inFlight == 0:
 		return time.Time{}, true

@@ -38,7 +38,7 @@ type node struct {
 	batches []*sentBatch
 	timer   *time.Timer
 	due     time.Time
-	// heard is when the last reply arrived, and prompt when the last one did that was not late.
+	// heard is when the last reply arrived. prompt is when the node last answered a batch within lateAfter.
 	heard, prompt time.Time
 	// unhook unregisters the callback that cancels this node's batches when the client closes.
 	unhook func() bool

@@ -14,8 +14,9 @@ const (
 	// slow makes the client poll for routes, because the node that pushes them may be the one that has died.
 	// The client asks a slow node for routes last.
 	slow
-	// dead is a silence that congestion cannot explain, because a congested node would have refused the batch
-	// by then. A failover then proceeds, whatever the other nodes of the Set report.
+	// dead means that the node has been silent for too long to be merely congested, because a congested node would
+	// have refused the batch by then. The client thaws the Set's retry budget, so that a failover proceeds even if
+	// the Set's other nodes report congestion.
 	dead
 )
 

@@ -38,7 +38,8 @@ var errOvertaken = errors.New("not retried, because a later request of the call 
 
 // formSeries finds the repeated keys, and leaves only the first operation of each key ready.
 func (b *bulk) formSeries() {
-	// An open-addressed table of indexes plus one costs a tenth of a map.
+	// b.firsts is an open-addressed hash table, which costs a tenth as much as a map. An entry is the index of a
+	// key's first operation plus one, so that 0 marks a free entry.
 	width := bits.Len(uint(2 * len(b.ops)))
 	b.firsts = append(b.firsts[:0], make([]int32, 1<<width)...)
 	b.ready = b.ready[:0]
@@ -120,7 +121,8 @@ func (k *call) complete(o *op, err error) {
 		return
 	}
 	s.members[o.rank].finished = true
-	// The replay of an earlier call says nothing about the order within this one.
+	// If the server has replayed numbers that an earlier call allocated, they say nothing about the order within this
+	// call.
 	fromEarlierCall := err == nil && o.reply.replayed && !o.maybeAllocated
 	if err == nil && !fromEarlierCall {
 		s.numbered = max(s.numbered, o.rank)

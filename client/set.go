@@ -52,7 +52,7 @@ type setState struct {
 
 	// alive is when the Set last served a key or was overloaded.
 	alive time.Time
-	// outage is nil unless calls have been waiting since then.
+	// outage is nil unless an attempt has failed or has been late since the Set was last alive.
 	outage *outageProbe
 }
 
@@ -73,7 +73,7 @@ func (r *routes) set(name string) *setState {
 	return found.(*setState)
 }
 
-// observe learns from the results that a reply has for a batch.
+// observe reports the results in a reply to the batch's window and to the Set's retry budget.
 func (t *sentBatch) observe(now time.Time, ops []*op, congested bool) {
 	if congested {
 		t.set.markCongested()
@@ -134,14 +134,15 @@ func (s *setState) spend() bool {
 	return s.budget.Spend(time.Now())
 }
 
-// spendSpare is spend for a retry that must not delay a failover.
+// spendSpare is like spend, but leaves half of the budget's reserve for the second attempts of a failover.
 func (s *setState) spendSpare() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.budget.SpendSpare(time.Now())
 }
 
-// chargeReply asks the budget once for all the retries that a reply causes.
+// chargeReply asks the retry budget to pay once for all the retries that a reply causes. If the budget cannot pay,
+// chargeReply marks those operations as overBudget, which gives them a long back-off.
 func (s *setState) chargeReply(ops []*op) {
 	charged := func(o *op) bool {
 		return needsBudget(o.reply.code) && (o.reply.code == seqpb.Code_CODE_BUSY || o.idempotent())
@@ -154,7 +155,8 @@ func (s *setState) chargeReply(ops []*op) {
 	}
 }
 
-// mayPoll is spend for a poll for routes. All late batches share one.
+// mayPoll reports whether a late reply may cause a poll for routes now, and charges that poll to the retry budget. It
+// allows one poll per slowReplyAfter, however many of the Set's batches are late.
 func (s *setState) mayPoll() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,9 +13,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// A Set is down once it has served nothing for downAfter, although calls were waiting. Those calls may
-// all need one restarting node, so they prove nothing by themselves. A probe therefore asks every node
-// of the Set for a key's gaps, which any of them can read while the Set has a leader.
+// A Set is down once it has served nothing for downAfter, although calls were waiting. The waiting calls alone do not
+// prove an outage, because they may all need the same restarting node. The client therefore probes the Set: it asks
+// every node for the gaps of one key. Any node can read those gaps while the Set has a leader.
 
 const (
 	downAfter = 5 * time.Second
@@ -31,7 +31,8 @@ var probePause = backoff.Policy{First: 400 * time.Millisecond, Longest: 400 * ti
 // outageProbe follows a period in which a Set has served nothing. setState.mu guards it.
 type outageProbe struct {
 	since time.Time
-	// key is the key for which a call last waited, at the time wanted. The client is allowed to read it.
+	// key is the key for which a call last waited, and wanted is when it did so. The probe uses a caller's key,
+	// because the client is allowed to read that key.
 	key    Key
 	wanted time.Time
 	// end stops the probe.
@@ -53,7 +54,8 @@ func (s *setState) markAliveLocked() {
 	}
 }
 
-// suspect records that an attempt for a key has failed or is late, and starts the probe.
+// suspect records that an attempt for a key has failed or is late. It starts a probe of the Set, unless a probe is
+// running or the Set was alive within the last slowReplyAfter.
 func (r *routes) suspect(s *setState, key Key, since time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,7 +100,7 @@ func (s *setState) markDown(d *outageProbe, why error) bool {
 	return s.outage == d && s.down.Swap(&status.SetDownError{Set: s.name, Last: why}) == nil
 }
 
-// probe returns nil unless all nodes of a Set fail to serve a key.
+// probe asks all nodes of a Set for a key's gaps. It returns an error only if no node shows that the Set is alive.
 func (r *routes) probe(ctx context.Context, set string, key Key) error {
 	t := r.hub.Load()
 	id, space, err := key.resolve(t)
@@ -108,7 +110,8 @@ func (r *routes) probe(ctx context.Context, set string, key Key) error {
 	req := &seqpb.GapsRequest{Space: space.Name, MapVersion: t.Map.Version}
 	key.appendTo(id, space, &req.Uids, &req.Names)
 
-	// The nodes get no deadline, because they would answer BUSY at its end, like overloaded ones.
+	// The request carries no deadline. A node would answer BUSY when the deadline passed, and the probe could not
+	// tell that answer from the answer of an overloaded Set, which is alive.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer time.AfterFunc(probeTimeout, func() { cancel(errOverdue) }).Stop()

@@ -11,12 +11,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// unbatched sends the operations of an Advance or Gaps call. They are routed and retried like all others,
-// but share no request with other calls, because an advance carries the job of its caller. They therefore
-// wait in no window and no lane.
+// unbatched sends the operations of an Advance or Gaps call. They are routed and retried like all other operations,
+// but wait in no window and no lane. They share no request with other calls, because an Advance request names the job
+// of its caller, such as an import, for the audit log.
 type unbatched struct {
 	batchMax int
-	// variant returns the flags of an operation's request. Only operations with equal flags share one.
+	// variant returns the flags of an operation's request. Only operations with equal flags can share a request.
 	variant func(*op) [4]bool
 	// send makes one request. It reports the failure of a single key in op.reply, and the failure of the
 	// whole request by returning an error.
