@@ -9,8 +9,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// runPause is the idle time that ends a run. A process that starts from a snapshot has usually been idle
-// for that long, and then shares not even a run with its copies.
+// A run is a sequence of request IDs that have the same random run number and a rising count. The client starts a new
+// run after it has been idle for runPause. A process that starts from a memory snapshot has usually been idle for
+// that long, so it does not share a run with other copies of the snapshot.
 const runPause = time.Minute
 
 // requestIDs generates the request IDs that terms.Salted describes. The zero value is ready for use.
@@ -35,7 +36,9 @@ func (g *requestIDs) next() [16]byte {
 	if g.count == 0 || now-g.usedMS > runPause.Milliseconds() {
 		g.run, g.count = uint32(kernelRandom()), 0
 	}
-	if now != g.usedMS { // No copy starts within a millisecond, so that is fresh enough.
+	// The salt tells apart the copies of a process that start from one snapshot. No copy starts within a
+	// millisecond, so one new salt per millisecond is enough.
+	if now != g.usedMS {
 		g.salt, g.usedMS = kernelRandom(), now
 	}
 	id := terms.SaltedID(g.run, g.salt, g.count)
@@ -43,8 +46,8 @@ func (g *requestIDs) next() [16]byte {
 	return id
 }
 
-// expired ends the run of an ID that the stores have refused. Another process may be ahead in that run,
-// so that they would refuse the next IDs too.
+// expired ends the run of an ID that the stores have refused. Another process may have the same run with a higher
+// count, and the stores would then refuse this client's next IDs too.
 func (g *requestIDs) expired(id [16]byte) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -32,16 +32,18 @@ type routes struct {
 	ids     requestIDs
 	seeds   seedCheck
 
-	// sets maps names to *setState. lastSet is its newest entry, which saves a cluster of one Set the lookup.
+	// sets maps names to *setState. lastSet is the entry that was added last. In a cluster of one Set, lastSet saves
+	// every lookup in the map.
 	sets    sync.Map
 	lastSet atomic.Pointer[setState]
-	// setLost is given when a Set goes down.
+	// setLost wakes the waiting calls when a Set goes down.
 	setLost *notify.Signal
 
 	// replace makes the client accept the next fetched table even if its version is lower
 	// than the current one.
 	replace atomic.Bool
-	// stale is set if the next fetch of the whole table has another reason than a late reply.
+	// stale is set if refresh has requested the next fetch of the whole table. If only poll has requested that fetch,
+	// stale is false, and the fetch may end early.
 	stale atomic.Bool
 
 	base       context.Context
@@ -133,7 +135,8 @@ func (r *routes) refresh(set string) {
 	r.wakeRefresh(set)
 }
 
-// poll is refresh for a late reply, which does not prove that the routes have changed.
+// poll requests the whole table because a reply is late. A late reply does not prove that the routes have changed, so
+// poll does not mark them as stale.
 func (r *routes) poll() { r.wakeRefresh("") }
 
 func (r *routes) wakeRefresh(set string) {
@@ -182,8 +185,9 @@ func (r *routes) runRefresh(ctx context.Context, set string, want <-chan struct{
 	}
 }
 
-// fetch tries the servers in turn until one returns the routes of a Set, or of all Sets if the name
-// is empty. A poll ends once the late replies have arrived, or it would go on to load every slow server.
+// fetch tries the servers in turn until one returns the routes of a Set, or of all Sets if the name is empty. If
+// isPoll is set, fetch stops as soon as all nodes are answering again. Otherwise a poll would add load to one slow
+// server after another.
 func (r *routes) fetch(ctx context.Context, set string, isPoll bool) error {
 	var all error
 	var foreign []*foreignError
@@ -288,8 +292,9 @@ func nodesOf(s *router.SetRoutes) (out []string) {
 	return out
 }
 
-// When the subscription to route updates breaks, the client subscribes at the next server. Once all have
-// failed, they are probably busy, and get more time for their first message.
+// When the subscription to route updates breaks, the client pauses according to rewatch, and subscribes at the next
+// server. If all servers have failed, they are probably busy. firstRoutesWait then gives each server more time to
+// send its first message.
 var (
 	rewatch         = backoff.Policy{First: 20 * time.Millisecond, Longest: time.Second}
 	firstRoutesWait = backoff.Policy{First: fetchTimeout, Longest: 16 * fetchTimeout}

@@ -14,23 +14,24 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// The addresses given to Dial, the seeds, may be pointed at another cluster while the old one stays up.
-// Calls go to discovered nodes, so they would not show it, and this client would issue the same numbers as one
-// that starts later. A busy client therefore asks its seeds in turn for their cluster ID.
+// The addresses given to Dial are the seeds. An operator may point them at another cluster while the old cluster
+// stays up. Calls go to discovered nodes, so they would not reveal the change. This client would then keep using the
+// old cluster, and get the same numbers as a client that starts later and uses the new cluster. A client that makes
+// calls therefore asks its seeds in turn for their cluster ID.
 
 const (
 	seedCheckEvery   = 5 * time.Second
 	seedCheckTimeout = 2 * time.Second
-	// One address may lead to the nodes of two clusters. Its client must not move back and forth between them,
-	// so a seed's vote needs this many equal answers in a row.
+	// One address may lead to the nodes of two clusters. The client must not move back and forth between them, so a
+	// seed votes for another cluster only if it names that cluster seedAnswers times in a row.
 	seedAnswers = 10
 )
 
-// seedCheck is the state of those checks.
+// seedCheck is the state of the periodic check of the seeds' cluster ID.
 type seedCheck struct {
 	// identify returns the cluster ID at an address, or "". It is nil if the transport cannot ask.
 	identify func(ctx context.Context, addr string) string
-	// due is by monotonic.UnixNano.
+	// due is the time of the next check, as monotonic.UnixNano returns it. It is 0 before the client's first call.
 	due atomic.Int64
 	// running is set during a check, and guards turn.
 	running atomic.Bool
@@ -62,7 +63,8 @@ func (t framesTransport) identify(ctx context.Context, addr string) (id string) 
 	return id
 }
 
-// noteBusy starts a check if one is due. Only the work of calls leads here, so an idle client sends nothing.
+// noteBusy starts a check of the seeds if a check is due. It is called only when the client works for a call, so an
+// idle client sends nothing.
 func (r *routes) noteBusy(now time.Time) {
 	s, at := &r.seeds, monotonic.UnixNano(now)
 	due := s.due.Load()
@@ -74,9 +76,11 @@ func (r *routes) noteBusy(now time.Time) {
 	}
 }
 
-// checkCachedRoutes keeps a short-lived program from using the old cluster on every run. The cache lets
-// a client start while no seed answers, so the first answer gets only a short time. If that answer names another
-// cluster, the client waits for the whole vote, which takes many round trips.
+// checkCachedRoutes checks the seeds when a client starts from cached routes. A short-lived program exits before the
+// first periodic check, so it would otherwise use the old cluster on every run.
+//
+// The cache is meant to let a client start while no seed answers, so the client waits only briefly for the first
+// answer. If that answer names another cluster, the client waits for the whole vote, which takes many round trips.
 func (r *routes) checkCachedRoutes(ctx context.Context) {
 	if !r.followsSeeds() {
 		return
@@ -110,8 +114,8 @@ func (r *routes) voteOf(seed, own string) (other string) {
 	return other
 }
 
-// checkSeeds switches to another cluster if most seeds name it. A minority is more likely another cluster
-// at a reused address.
+// checkSeeds switches to another cluster if most seeds name it. If only a minority names it, an unrelated cluster has
+// more likely reused their addresses.
 func (r *routes) checkSeeds() {
 	if !r.seeds.running.CompareAndSwap(false, true) {
 		return
