@@ -54,9 +54,9 @@ type call struct {
 	// dirty is set once the call has stopped waiting for an operation. Another goroutine may still
 	// write to that operation, so the call's memory must not be reused.
 	dirty bool
-	// missedAt is nil unless a key has run out of time after it was sent, or was refused as busy. It is then the
-	// key's window. When the call ends, it reports the missed deadline to that window as a possible sign of
-	// congestion.
+	// missedAt is nil unless a key has run out of time while its last attempt was unanswered or refused as busy.
+	// missedAt is then the key's window. When the call ends, it reports the missed deadline to that window as a
+	// possible sign of congestion.
 	missedAt *admission.ClientWindow
 	// finish receives the final outcome of an op; err is nil or an *Error.
 	finish func(o *op, err error)
