@@ -30,9 +30,9 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 	var todo []state.Command
 	// The Raft group may be older than this process, whose search for backups has then begun anew. A
 	// bootstrap that was interrupted after its first command has made this decision already.
-	closed, doubt := n.group.BootstrapMode()
-	if doubt != "" && !n.bootstrapped() {
-		return nil, errors.New(doubt)
+	closed, whyUnknown := n.group.BootstrapMode()
+	if whyUnknown != "" && !n.bootstrapped() {
+		return nil, errors.New(whyUnknown)
 	}
 	if closed {
 		g.Closed = leader.AwaitsRestore

@@ -39,7 +39,7 @@ func newEarlierData(cfg *Config, uploads *offsite.Uploader) *earlierData {
 	return e
 }
 
-func (e *earlierData) evidence() (found bool, doubt string) {
+func (e *earlierData) evidence() (found bool, whyUnknown string) {
 	if e.search != nil {
 		return e.search.Result()
 	}
@@ -52,9 +52,9 @@ func (e *earlierData) found() bool {
 }
 
 // result implements raftnode.Config.EarlierBackups.
-func (e *earlierData) result() (lost bool, doubt string) {
-	if found, doubt := e.evidence(); !found || !e.added {
-		return found, doubt
+func (e *earlierData) result() (lost bool, whyUnknown string) {
+	if found, whyUnknown := e.evidence(); !found || !e.added {
+		return found, whyUnknown
 	}
 	if owns := e.ownsKeys.Load(); owns != nil {
 		return *owns, ""

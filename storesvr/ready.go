@@ -35,8 +35,8 @@ func (n *Node) Ready() error {
 		return fmt.Errorf("%w: there is no leader: are a majority of the peers up?", ErrNotReady)
 	}
 	if id == n.cfg.ID && n.leader.Leading() == nil {
-		if _, doubt := n.group.BootstrapMode(); doubt != "" && !n.bootstrapped() {
-			return fmt.Errorf("%w: it does not bootstrap the Set: %s", ErrNotReady, doubt)
+		if _, whyUnknown := n.group.BootstrapMode(); whyUnknown != "" && !n.bootstrapped() {
+			return fmt.Errorf("%w: it does not bootstrap the Set: %s", ErrNotReady, whyUnknown)
 		}
 		return fmt.Errorf("%w: it has just become the leader", ErrNotReady)
 	}

@@ -80,7 +80,7 @@ func (w *watches) issued(a *Ask) {
 // advanced wakes the watchers of a key that the stores may have advanced.
 func (w *watches) advanced(k terms.Key) {
 	if m := w.monitor.Load(); m != nil {
-		m.index.Doubt(k)
+		m.index.Invalidate(k)
 	}
 }
 

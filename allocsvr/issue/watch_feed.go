@@ -31,7 +31,7 @@ var _ feedReader = (*storelink.Session)(nil)
 
 // followFeed passes the committed changes of exact spaces to the index, until ctx ends.
 //
-// Whenever the feed restarts, it doubts the keys after it has its new position. Their reads are
+// Whenever the feed restarts, it invalidates the keys after it has its new position. Their reads are
 // linearizable, so they include every change up to that position, and the feed has all later ones.
 func (m *monitor) followFeed(ctx context.Context) {
 	stats := &m.s.cfg.Count.Feed
@@ -71,7 +71,7 @@ func (m *monitor) followFeed(ctx context.Context) {
 
 func (m *monitor) reportPage(page *seqpb.FeedPage) error {
 	if page.Restarted {
-		m.index.DoubtAll(m.exact)
+		m.index.InvalidateAll(m.exact)
 	}
 	return changefeed.Each(page, m.index.Raise)
 }
@@ -88,7 +88,7 @@ func (m *monitor) readFeed(ctx context.Context, after uint64) (*seqpb.FeedPage, 
 // pollOnce reads all keys of exact spaces again, and waits for that.
 func (m *monitor) pollOnce(ctx context.Context) {
 	m.s.cfg.Count.Feed.Behind()
-	m.index.DoubtAll(m.exact)
+	m.index.InvalidateAll(m.exact)
 	notify.Pause(ctx, pollingPause+time.Duration(m.s.cfg.Count.Watched.Load())*pollingKeyPause)
 	for m.index.Reading() && notify.Pause(ctx, pollingPause) {
 	}

@@ -4,13 +4,13 @@ package issue
 //
 //	an allocation from memory       Raise, from take and takeAfterGap
 //	a commit in an exact space      Raise, from the feed (watch_feed.go)
-//	a feed that starts or restarts  Doubt for the keys of exact spaces
-//	an advance at the owner         Doubt for the key
-//	a handover or a takeover        Doubt for the section's keys in ordinary spaces
-//	a migration                     Doubt for the range
-//	a restore                       Doubt for the keys of exact spaces
-//	a switch or a drop              Doubt for the space
-//	an expired lease                Doubt for the keys of ordinary spaces, whose reads then fail
+//	a feed that starts or restarts  Invalidate for the keys of exact spaces
+//	an advance at the owner         Invalidate for the key
+//	a handover or a takeover        Invalidate for the section's keys in ordinary spaces
+//	a migration                     Invalidate for the range
+//	a restore                       Invalidate for the keys of exact spaces
+//	a switch or a drop              Invalidate for the space
+//	an expired lease                Invalidate for the keys of ordinary spaces, whose reads then fail
 //	a node that stays cut off       Close
 //
 // An eviction changes no value, so it is not listed.
@@ -148,7 +148,7 @@ func (m *monitor) checkSession() error {
 		m.expiredAt = time.Time{}
 	case m.expiredAt.IsZero():
 		m.expiredAt = time.Now()
-		m.index.DoubtAll(m.ordinary)
+		m.index.InvalidateAll(m.ordinary)
 	case time.Since(m.expiredAt) >= cutOffMax:
 		return errWatchCutOff
 	}
@@ -162,7 +162,7 @@ func (m *monitor) ordinary(k terms.Key) bool { return !m.exact(k) }
 func (m *monitor) checkOrigin(origin string) {
 	if origin != m.origin {
 		m.origin = origin
-		m.index.DoubtAll(m.exact)
+		m.index.InvalidateAll(m.exact)
 	}
 }
 
@@ -179,7 +179,7 @@ func (m *monitor) checkSpaces(ctx context.Context) {
 			return old.ID == sp.ID && old.SwitchedMS == sp.SwitchedMS && old.Dropped == sp.Dropped
 		})
 		if !unchanged {
-			m.index.DoubtAll(func(k terms.Key) bool { return k.Space == sp.ID })
+			m.index.InvalidateAll(func(k terms.Key) bool { return k.Space == sp.ID })
 		}
 	}
 	m.runFeed(ctx, needsFeed)
@@ -207,7 +207,7 @@ func (m *monitor) checkSections() {
 	for i := range all {
 		if now := stateOf(&all[i]); now != m.sections[i] {
 			m.sections[i] = now
-			m.index.DoubtSection(all[i].No(), m.ordinary)
+			m.index.InvalidateSection(all[i].No(), m.ordinary)
 		}
 	}
 }
@@ -220,7 +220,7 @@ func (m *monitor) checkRanges() {
 	if len(moved) == 0 {
 		return
 	}
-	m.index.DoubtAll(func(k terms.Key) bool {
+	m.index.InvalidateAll(func(k terms.Key) bool {
 		return slices.ContainsFunc(moved, func(r sets.Range) bool { return r.Contains(k.Space, k.Position()) })
 	})
 }

@@ -84,7 +84,7 @@ func (k *manager) freezeRanges(ctx context.Context) {
 			log.Debug("frozen range released", zap.Stringer("range", f.rng))
 			items = append(items, &rangeReleaseItem{k, f})
 		case freezeStuck:
-			log.Error("frozen range is not released, since the store group's records contradict the arena", zap.Int("keys", f.found.doubted))
+			log.Error("frozen range is not released, since the store group's records contradict the arena", zap.Int("keys", f.found.contradicted))
 		}
 		if k.t.cfg.Queue.Submit(storelink.HandBack, items...) != nil {
 			return
@@ -112,8 +112,8 @@ func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 			switch {
 			case !serving:
 				l.elsewhere++
-			case sec.doubted[key]:
-				l.doubted++
+			case sec.contradicted[key]:
+				l.contradicted++
 			default:
 				ev := sec.returning[key]
 				if _, hole := sec.holes[key]; ev == nil && !hole {
@@ -258,14 +258,14 @@ type rangeScan struct {
 	closed []*keyRelease
 	// elsewhere counts the keys in sections that are not serving. The release of such a section includes its keys.
 	elsewhere int
-	// doubted counts the keys whose counters in the arena contradict the stores' records.
-	doubted int
+	// contradicted counts the keys whose counters in the arena contradict the stores' records.
+	contradicted int
 }
 
 // applyScan chooses the next phase after a scan. The range stays blocked while any of its keys is being released.
 func (f *freeze) applyScan() {
 	switch {
-	case f.found.doubted > 0:
+	case f.found.contradicted > 0:
 		f.phase = freezeStuck
 	case len(f.found.closed) == 0 && f.found.elsewhere == 0:
 		f.phase = freezeReleasing

@@ -60,7 +60,7 @@ func TestMigratingRangeIsNotReleasedIfStoresRejectAKeysCounter(t *testing.T) {
 	var b freezes
 	b.reconcile([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)})
 	f := b.find(1, 1)
-	f.found = rangeScan{closed: []*keyRelease{{}}, doubted: 1}
+	f.found = rangeScan{closed: []*keyRelease{{}}, contradicted: 1}
 	if f.applyScan(); f.phase != freezeStuck {
 		t.Fatalf("%+v", f)
 	}

@@ -55,7 +55,7 @@ func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
 		return nil
 	}
 	for _, h := range held {
-		if sec.raises[h.Key] != nil || sec.returning[h.Key] != nil || sec.doubted[h.Key] {
+		if sec.raises[h.Key] != nil || sec.returning[h.Key] != nil || sec.contradicted[h.Key] {
 			continue
 		}
 		// Look the key up again, because it may have been evicted and reloaded since the caller's
@@ -212,7 +212,7 @@ func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advan
 		return nil, wait, fail
 	}
 	switch {
-	case sec.doubted[k]:
+	case sec.contradicted[k]:
 		return nil, Wait{}, ErrUntrusted
 	case sec.returning[k] != nil:
 		return nil, Wait{End: sec.returning[k].done}, nil

@@ -38,8 +38,8 @@ type manager struct {
 	endedEpoch map[terms.Section]terms.Epoch
 	// For each section, how many consecutive releases the stores rejected as inconsistent. A
 	// rejected release is attempted again only when the retry timer fires.
-	doubts map[terms.Section]int
-	retry  *time.Timer
+	releaseTries map[terms.Section]int
+	retry        *time.Timer
 	// Sections are released in groups. For the current group, track how many operations are
 	// unacknowledged and when its sections stopped serving.
 	outstanding int
@@ -72,7 +72,7 @@ func newManager(t *Table) *manager {
 	k := &manager{
 		t: t, stop: stop, log: t.log.With(zap.Uint64("session", uint64(t.cfg.Session))),
 		done: make(chan struct{}), wake: make(chan struct{}, 1),
-		releases: map[terms.Section]*release{}, endedEpoch: map[terms.Section]terms.Epoch{}, doubts: map[terms.Section]int{},
+		releases: map[terms.Section]*release{}, endedEpoch: map[terms.Section]terms.Epoch{}, releaseTries: map[terms.Section]int{},
 		loads: loads{of: map[terms.Section]*load{}},
 	}
 	if t.cfg.DialPeer != nil {
@@ -258,7 +258,7 @@ func (sec *Section) start(e terms.Epoch) bool {
 	sec.raises = map[terms.Key]*Raise{}
 	sec.holes = map[terms.Key]Hole{}
 	sec.returning = map[terms.Key]*keyRelease{}
-	sec.doubted = nil
+	sec.contradicted = nil
 	sec.open.Store(true)
 	return true
 }
@@ -293,10 +293,10 @@ func (sec *Section) ownershipLost() {
 // markInconsistent stops serving a key because the stores and the arena disagree about its counter.
 // The caller must hold sec.mu.
 func (sec *Section) markInconsistent(k terms.Key) {
-	if sec.doubted == nil {
-		sec.doubted = map[terms.Key]bool{}
+	if sec.contradicted == nil {
+		sec.contradicted = map[terms.Key]bool{}
 	}
-	sec.doubted[k] = true
+	sec.contradicted[k] = true
 }
 
 func (k *manager) wantsRelease(no terms.Section, e terms.Epoch, revoked bool) bool {
@@ -335,7 +335,7 @@ func (k *manager) dropAll(ctx context.Context, secs []terms.Section) {
 func (k *manager) forget(no terms.Section, e terms.Epoch) {
 	k.endedEpoch[no] = max(k.endedEpoch[no], e)
 	delete(k.releases, no)
-	delete(k.doubts, no)
+	delete(k.releaseTries, no)
 	delete(k.loads.of, no)
 	k.t.sections[no].floors.reset()
 	k.t.cfg.Arena.CloseSection(no)

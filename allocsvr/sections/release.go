@@ -200,9 +200,9 @@ const (
 // The release is therefore retried a few times. If it keeps failing, the arena cannot be trusted,
 // so the node abandons its session. Each key then gets a gap, as after a machine loss.
 func (k *manager) handleInconsistent(ctx context.Context, no terms.Section, log *zap.Logger) {
-	k.doubts[no]++
-	if k.doubts[no] < inconsistentTries {
-		log.Error("section stays closed, since the store group's records contradict the arena; its release is tried again", zap.Int("tries", k.doubts[no]))
+	k.releaseTries[no]++
+	if k.releaseTries[no] < inconsistentTries {
+		log.Error("section stays closed, since the store group's records contradict the arena; its release is tried again", zap.Int("tries", k.releaseTries[no]))
 		k.retry.Reset(inconsistentPause)
 		return
 	}
@@ -214,7 +214,7 @@ func (k *manager) handleInconsistent(ctx context.Context, no terms.Section, log 
 
 // retryInconsistent forgets the failed section releases, so that the manager starts them again.
 func (k *manager) retryInconsistent() {
-	for no := range k.doubts {
+	for no := range k.releaseTries {
 		if rel := k.releases[no]; rel != nil && rel.inconsistent.Load() {
 			delete(k.releases, no)
 		}

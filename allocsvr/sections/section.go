@@ -54,7 +54,7 @@ type Section struct {
 	// The keys whose release the stores have not acknowledged yet.
 	returning map[terms.Key]*keyRelease
 	// The keys that are not served because the stores and the arena disagree about their counters.
-	doubted map[terms.Key]bool
+	contradicted map[terms.Key]bool
 
 	left   atomic.Uint32
 	floors sweptSection
@@ -314,7 +314,7 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	switch closed := t.Closed(); {
 	case closed != nil:
 		return Wait{}, closed
-	case sec.doubted[k]:
+	case sec.contradicted[k]:
 		return Wait{}, ErrUntrusted
 	case sec.returning[k] != nil:
 		return Wait{End: sec.returning[k].done}, nil

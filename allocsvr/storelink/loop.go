@@ -170,7 +170,7 @@ func (l *loop) execute(acts []action) {
 			l.s.cfg.Handler.Ended()
 		case refused:
 			l.s.cfg.Handler.Refused(a.err)
-		case doubtful:
+		case checkBootstrapIDs:
 			notify.Ring(l.s.recheckBootstrap)
 		case outlived:
 			l.outlived(a.foundings)

@@ -70,7 +70,7 @@ type (
 	refused struct{ err *RefusedError }
 	// Poll all stores for their bootstrap IDs, because one store rejected this node's cluster ID or
 	// bootstrap ID.
-	doubtful struct{}
+	checkBootstrapIDs struct{}
 	// Tell the Handler that the stores were wiped and bootstrapped again during this session.
 	outlived struct{ foundings bootstrapIDs }
 )
@@ -502,7 +502,7 @@ func (m *machine) refusal(now time.Duration, r *seqpb.Refusal) []action {
 			// Ask all stores for their IDs, because the rejecting store may be the misconfigured
 			// one.
 			m.contested = err
-			return append(m.leaveStream(now), doubtful{})
+			return append(m.leaveStream(now), checkBootstrapIDs{})
 		}
 		return append([]action{refused{err: err}}, m.leaveStream(now)...)
 	}

@@ -1,7 +1,7 @@
 // Package keywatch is a node's index of watched keys. Changes wake the watchers of their keys, and an
 // idle key costs only memory.
 //
-// The index learns a key's value in two ways. Raise gives it a number that was issued. Doubt tells it
+// The index learns a key's value in two ways. Raise gives it a number that was issued. Invalidate tells it
 // that a key may have changed unseen or left the node, and each of its watchers then reads it again.
 // The index's owner must call one of them after every change; allocsvr/issue/watch_monitor.go lists
 // the cases.

@@ -84,12 +84,12 @@ type entry struct {
 	key terms.Key
 	// value is the highest number that Raise has reported.
 	value terms.Seq
-	// idle lists the watchers that have seen value and doubts. A change moves them to their
+	// idle lists the watchers that have seen value and invalidations. A change moves them to their
 	// subscriptions, so further changes cost nothing until a subscription has caught up.
 	idle *watcher
-	// doubts counts the calls of Doubt.
-	doubts   uint32
-	watchers int32
+	// invalidations counts the calls of Invalidate.
+	invalidations uint32
+	watchers      int32
 }
 
 // New returns an empty index. Its subscriptions need Run.
@@ -154,37 +154,37 @@ func (x *Index) Raise(k terms.Key, value terms.Seq) {
 	}
 }
 
-// Doubt makes a key's watchers read it again.
-func (x *Index) Doubt(k terms.Key) {
+// Invalidate makes a key's watchers read it again.
+func (x *Index) Invalidate(k terms.Key) {
 	sh := x.shardOf(k)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if e := sh.entries[k]; e != nil {
-		e.doubt()
+		e.invalidate()
 	}
 }
 
-// DoubtSection calls Doubt for the keys of a section that match.
-func (x *Index) DoubtSection(no terms.Section, match func(terms.Key) bool) {
+// InvalidateSection calls Invalidate for the keys of a section that match.
+func (x *Index) InvalidateSection(no terms.Section, match func(terms.Key) bool) {
 	sh := &x.shards[no]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	for k, e := range sh.entries {
 		if match(k) {
-			e.doubt()
+			e.invalidate()
 		}
 	}
 }
 
-// DoubtAll calls Doubt for the keys that match.
-func (x *Index) DoubtAll(match func(terms.Key) bool) {
+// InvalidateAll calls Invalidate for the keys that match.
+func (x *Index) InvalidateAll(match func(terms.Key) bool) {
 	for no := range x.shards {
-		x.DoubtSection(terms.Section(no), match)
+		x.InvalidateSection(terms.Section(no), match)
 	}
 }
 
-func (e *entry) doubt() {
-	e.doubts++
+func (e *entry) invalidate() {
+	e.invalidations++
 	e.wake()
 }
 
@@ -232,7 +232,7 @@ func (x *Index) join(k terms.Key, w *watcher) {
 		sh.size.Add(1)
 	}
 	e.watchers++
-	w.entry, w.value, w.doubts = e, e.value, e.doubts
+	w.entry, w.value, w.invalidations = e, e.value, e.invalidations
 	e.link(w)
 }
 
@@ -257,11 +257,11 @@ func (x *Index) leave(w *watcher) {
 
 // rejoin makes a woken watcher idle again, and returns its entry's state in the same step, so that it
 // misses no change.
-func (x *Index) rejoin(w *watcher) (value terms.Seq, doubts uint32) {
+func (x *Index) rejoin(w *watcher) (value terms.Seq, invalidations uint32) {
 	e := w.entry
 	sh := x.shardOf(e.key)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	e.link(w)
-	return e.value, e.doubts
+	return e.value, e.invalidations
 }

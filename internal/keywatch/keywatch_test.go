@@ -45,13 +45,13 @@ func TestLateReportOfAnEarlierAllocationHidesNoChange(t *testing.T) {
 	})
 }
 
-func TestDoubtDuringAReadCausesAnotherRead(t *testing.T) {
+func TestInvalidationDuringAReadCausesAnotherRead(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.perKey = time.Second
 		c := r.subscribe(keys(0, 1), nil)
 		time.Sleep(500 * time.Millisecond)
 		r.locked(func() { r.values[key(0)] = 9 })
-		r.Doubt(key(0))
+		r.Invalidate(key(0))
 		time.Sleep(2 * time.Second)
 		c.want(0, 9)
 	})
@@ -249,7 +249,7 @@ func TestCloseEndsAllSubscriptions(t *testing.T) {
 	})
 }
 
-func TestEveryLatestValueArrivesUnderConcurrentChangesDoubtsAndEdits(t *testing.T) {
+func TestEveryLatestValueArrivesUnderConcurrentChangesInvalidationsAndEdits(t *testing.T) {
 	inRig(t, func(r *rig) {
 		const n, rounds = 40, 150
 		var wg sync.WaitGroup
@@ -262,7 +262,7 @@ func TestEveryLatestValueArrivesUnderConcurrentChangesDoubtsAndEdits(t *testing.
 						r.set(k, v)
 					} else {
 						r.locked(func() { r.values[k] = v })
-						r.Doubt(k)
+						r.Invalidate(k)
 					}
 					time.Sleep(time.Duration(rng.IntN(3)) * time.Millisecond)
 				}

@@ -10,9 +10,9 @@ import (
 // A position tells a subscriber that it has been sent every change up to a Raft index, for each key that
 // has a value. It can resume from there on any node of the Set (resume.go).
 //
-// The index's owner publishes a Raft index or a history only after the calls of Raise and Doubt that belong
+// The index's owner publishes a Raft index or a history only after the calls of Raise and Invalidate that belong
 // to it. A subscription notes both before it collects its changes, and sends them after those, unless a
-// doubted key has yet to be read.
+// stale key has yet to be read.
 
 // progress is how far the index has followed the change feed.
 type progress struct {
@@ -21,7 +21,7 @@ type progress struct {
 	histories       atomic.Pointer[map[terms.SpaceID]uint64]
 }
 
-// Advance runs report, which must call Raise or Doubt for every change up to a position of the feed.
+// Advance runs report, which must call Raise or Invalidate for every change up to a position of the feed.
 func (x *Index) Advance(position uint64, report func() error) error {
 	x.progress.raising.Store(position)
 	if err := report(); err != nil {
@@ -34,7 +34,7 @@ func (x *Index) Advance(position uint64, report func() error) error {
 // FeedStopped records that the index no longer follows the feed.
 func (x *Index) FeedStopped() { x.progress.raised.Store(0) }
 
-// SetHistories publishes results of Feed.History. The keys that their changes affect must have been doubted.
+// SetHistories publishes results of Feed.History. The keys that their changes affect must have been invalidated.
 func (x *Index) SetHistories(of map[terms.SpaceID]uint64) { x.progress.histories.Store(&of) }
 
 // nextPosition returns what the subscription will have reached once it has collected its changes, or nil.
@@ -56,11 +56,11 @@ func (s *subscription) nextPosition() *seqpb.WatchPosition {
 	return nil
 }
 
-// doubt reads a key again, and withholds positions until that is done.
-func (s *subscription) doubt(w *watcher) {
-	if !w.doubted {
-		w.doubted = true
-		s.doubted++
+// invalidate reads a key again, and withholds positions until that is done.
+func (s *subscription) invalidate(w *watcher) {
+	if !w.stale {
+		w.stale = true
+		s.stale++
 	}
 	s.toRead = append(s.toRead, w)
 	s.mu.Lock()
@@ -68,9 +68,9 @@ func (s *subscription) doubt(w *watcher) {
 	w.round++
 }
 
-func (s *subscription) endDoubt(w *watcher) {
-	if w.doubted {
-		w.doubted = false
-		s.doubted--
+func (s *subscription) clearStale(w *watcher) {
+	if w.stale {
+		w.stale = false
+		s.stale--
 	}
 }

@@ -109,7 +109,7 @@ func (s *subscription) historyHolds() bool {
 	return history != 0 && history == s.x.cfg.Feed.History(s.to.Resumable.Space)
 }
 
-// awaitsFeed reports whether further keys should wait, because the start of the index's feed would doubt them.
+// awaitsFeed reports whether further keys should wait, because the start of the index's feed would invalidate them.
 func (s *subscription) awaitsFeed() bool {
 	return s.replay != nil && !s.replay.lost && len(s.watchers) > 0 && s.x.progress.raised.Load() == 0
 }
@@ -123,7 +123,7 @@ func (s *subscription) resume(w *watcher) {
 		s.putValue(w, value)
 	}
 	if r.lost || !s.x.cfg.Feed.Covers(key) {
-		s.doubt(w)
+		s.invalidate(w)
 	}
 }
 
@@ -154,12 +154,12 @@ func (s *subscription) losePosition() {
 	}
 	s.replay.lost, s.replay.missed = true, nil
 	for _, index := range slices.Sorted(maps.Keys(s.watchers)) {
-		s.doubt(s.watchers[index])
+		s.invalidate(s.watchers[index])
 	}
 }
 
 // checkReplay ends a replay that has done its work. It runs after keys have joined, so a change of the history
-// is either seen here, or makes the index's owner doubt them.
+// is either seen here, or makes the index's owner invalidate them.
 func (s *subscription) checkReplay() {
 	r := s.replay
 	if r == nil {

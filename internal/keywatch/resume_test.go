@@ -139,14 +139,14 @@ func TestResumedKeyThatTheFeedLacksIsRead(t *testing.T) {
 	})
 }
 
-func TestPositionWaitsForAReadThatBeganAfterTheLastDoubt(t *testing.T) {
+func TestPositionWaitsForAReadThatBeganAfterTheLastInvalidation(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.perKey, r.timeout = 10*time.Second, time.Hour
 		r.SetHistories(map[terms.SpaceID]uint64{1: testHistory})
 		r.advance(20)
 		c := r.subscribeAs(&Resumable{Space: 1}, keys(0, 1), nil)
 		c.wantPosition(20)
-		r.Doubt(key(0))
+		r.Invalidate(key(0))
 		r.advance(30)
 		time.Sleep(10 * time.Second)
 		c.want(0, 0)

@@ -77,12 +77,12 @@ type watcher struct {
 	// value is the last one sent. Before the first, it is the highest that the watcher has seen.
 	value terms.Seq
 	index uint32
-	// doubts is the entry's count when the last read began.
-	doubts uint32
-	// round counts the watcher's own doubts, and readRound is its value when the reader last took the key.
-	// Both change under subscription.mu. doubted is set until a read of the latest round has ended.
+	// invalidations is the entry's count when the last read began.
+	invalidations uint32
+	// round counts the watcher's own invalidations, and readRound is its value when the reader last took the key.
+	// Both change under subscription.mu. stale is set until a read of the latest round has ended.
 	round, readRound uint32
-	doubted          bool
+	stale            bool
 
 	idle bool // guarded by the shard's lock
 	// queued is set while the key waits for the reader. gone is set once it has left the index. Both
@@ -124,8 +124,8 @@ type subscription struct {
 	err error
 
 	heartbeat time.Duration
-	// doubted counts the watchers that are doubted.
-	doubted int
+	// stale counts the watchers that are stale.
+	stale int
 	// replay is nil unless the stream is resuming.
 	replay *replay
 	// positionDue is set from the end of a replay until the next position, which tells the subscriber of it.
@@ -186,7 +186,7 @@ func (s *subscription) run() error {
 		}
 		s.beginReads()
 		s.owed = s.owed || time.Since(s.sentAt) >= s.heartbeat
-		if position != nil && s.doubted == 0 && (s.hasNews() || s.positionDue) {
+		if position != nil && s.stale == 0 && (s.hasNews() || s.positionDue) {
 			s.message.Position, s.heartbeat = position, heartbeatWithPosition
 			s.owed, s.positionDue = true, false
 		}
@@ -285,7 +285,7 @@ func (s *subscription) add(k terms.Key) *watcher {
 
 func (s *subscription) remove(w *watcher) {
 	delete(s.watchers, w.index)
-	s.endDoubt(w)
+	s.clearStale(w)
 	s.x.leave(w)
 	s.to.Account.Release(1)
 	s.mu.Lock()
@@ -325,7 +325,7 @@ func (s *subscription) collect() {
 }
 
 func (s *subscription) changed(w *watcher) {
-	value, doubts := s.x.rejoin(w)
+	value, invalidations := s.x.rejoin(w)
 	switch {
 	case value <= w.value:
 	case w.told:
@@ -336,9 +336,9 @@ func (s *subscription) changed(w *watcher) {
 		w.value = value
 		s.hurry(w)
 	}
-	if doubts != w.doubts { // A read that is in flight may be too early.
-		w.doubts = doubts
-		s.doubt(w)
+	if invalidations != w.invalidations { // A read that is in flight may be too early.
+		w.invalidations = invalidations
+		s.invalidate(w)
 	}
 }
 
@@ -374,7 +374,7 @@ func (s *subscription) endRead(w *watcher, round uint32, r *Read) {
 	case r.Outcome == Found:
 		w.movingReads = 0
 		if round == w.round {
-			s.endDoubt(w)
+			s.clearStale(w)
 		}
 		// Changes that came before the first value have been seen, but not sent.
 		if !w.told || r.Value > w.value {

@@ -32,9 +32,9 @@ type Ownership struct {
 	// because other data of the first Set may still show their commits. If that has not happened when the
 	// recovered Set starts, their sources close, which is safe.
 	Unserved []Chunk
-	// Doubtful has the sealed chunks that their targets may have served. Their sources close when the recovered
+	// MaybeServed has the sealed chunks that their targets may have served. Their sources close when the recovered
 	// Set starts.
-	Doubtful []Chunk
+	MaybeServed []Chunk
 }
 
 // Migrating reports whether the data shows a migration in progress. A Set also keeps the record of a
@@ -104,7 +104,7 @@ func Reconcile(own *state.Meta, survivors []*state.Meta) (*Ownership, error) {
 		o.Pending[s.Genesis.Set] = commits
 		o.Meta.Directory.LastMove = max(o.Meta.Directory.LastMove, LastMigration(s))
 	}
-	o.Unserved, o.Doubtful = undecidedChunks(survivors, current)
+	o.Unserved, o.MaybeServed = undecidedChunks(survivors, current)
 	return o, nil
 }
 

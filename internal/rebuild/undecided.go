@@ -34,8 +34,8 @@ func (c Chunk) Abort(send func(set string, c state.Command) error) error {
 }
 
 // undecidedChunks returns the sealed chunks that the map p leaves with their sources. The targets of the unserved
-// chunks have provably issued none of their numbers. The targets of the doubtful chunks may have.
-func undecidedChunks(survivors []*state.Meta, p sets.Published) (unserved, doubtful []Chunk) {
+// chunks have provably issued none of their numbers. The targets of the maybeServed chunks may have.
+func undecidedChunks(survivors []*state.Meta, p sets.Published) (unserved, maybeServed []Chunk) {
 	for _, source := range survivors {
 		for _, out := range source.Out {
 			if out.Phase != state.OutSealed || sets.CoverAll(p.Map.Owned(out.To), out.Range) {
@@ -46,11 +46,11 @@ func undecidedChunks(survivors []*state.Meta, p sets.Published) (unserved, doubt
 			if target >= 0 && neverActivated(survivors[target], out) {
 				unserved = append(unserved, chunk)
 			} else {
-				doubtful = append(doubtful, chunk)
+				maybeServed = append(maybeServed, chunk)
 			}
 		}
 	}
-	return unserved, doubtful
+	return unserved, maybeServed
 }
 
 // neverActivated reports whether the target's own record proves that it has not served the chunk. A missing

@@ -31,12 +31,12 @@ func TestASealedChunkReturnsOnlyIfItsTargetProvesThatItNeverServedIt(t *testing.
 		c.change(source, target)
 		o, err := Reconcile(metaOf(t, "s1", 3, "s1"), []*state.Meta{source, target})
 		testenv.Must(t, err)
-		listed, other := o.Doubtful, o.Unserved
+		listed, other := o.MaybeServed, o.Unserved
 		if c.unserved {
 			listed, other = other, listed
 		}
 		if !slices.Equal(listed, []Chunk{{2, 4, "s2", source.Out[2].To}}) || len(other) > 0 {
-			t.Errorf("%s: unserved are %v, and doubtful are %v", name, o.Unserved, o.Doubtful)
+			t.Errorf("%s: unserved are %v, and maybe served are %v", name, o.Unserved, o.MaybeServed)
 		}
 	}
 }
@@ -49,8 +49,8 @@ func TestCommittedAndUnsealedChunksAreNotUndecided(t *testing.T) {
 		target.Ranges = nil
 		o, err := Reconcile(metaOf(t, "s1", 3, "s1"), []*state.Meta{source, target})
 		testenv.Must(t, err)
-		if len(o.Unserved)+len(o.Doubtful) > 0 {
-			t.Errorf("%v: unserved are %v, and doubtful are %v", phase, o.Unserved, o.Doubtful)
+		if len(o.Unserved)+len(o.MaybeServed) > 0 {
+			t.Errorf("%v: unserved are %v, and maybe served are %v", phase, o.Unserved, o.MaybeServed)
 		}
 	}
 }

@@ -71,26 +71,26 @@ const overdueBeats = 2
 // Unlike lease expiry, the estimate may be wrong, so it only influences section placement and is
 // never written to the Raft log. It is not safe for concurrent use.
 type liveness struct {
-	overdue time.Duration
-	last    map[terms.SessionID]time.Duration
-	doubted map[terms.SessionID]time.Duration
+	overdue   time.Duration
+	last      map[terms.SessionID]time.Duration
+	suspected map[terms.SessionID]time.Duration
 }
 
 func newLiveness(heartbeat time.Duration) *liveness {
-	return &liveness{overdue: overdueBeats * heartbeat, last: map[terms.SessionID]time.Duration{}, doubted: map[terms.SessionID]time.Duration{}}
+	return &liveness{overdue: overdueBeats * heartbeat, last: map[terms.SessionID]time.Duration{}, suspected: map[terms.SessionID]time.Duration{}}
 }
 
 func (p *liveness) heard(id terms.SessionID, at time.Duration) {
 	p.last[id] = max(p.last[id], at)
 }
 
-// doubt marks a session as probably dead until its next heartbeat. It is called when another
+// suspect marks a session as probably dead until its next heartbeat. It is called when another
 // process connects under the same node name, which usually means that the machine rebooted.
-func (p *liveness) doubt(id terms.SessionID, at time.Duration) { p.doubted[id] = at }
+func (p *liveness) suspect(id terms.SessionID, at time.Duration) { p.suspected[id] = at }
 
 func (p *liveness) forget(id terms.SessionID) {
 	delete(p.last, id)
-	delete(p.doubted, id)
+	delete(p.suspected, id)
 }
 
 // reset treats every session as if it had just sent a heartbeat. The leader calls it after a stall,
@@ -99,12 +99,12 @@ func (p *liveness) reset(now time.Duration) {
 	for id := range p.last {
 		p.last[id] = now
 	}
-	clear(p.doubted)
+	clear(p.suspected)
 }
 
 func (p *liveness) silent(id terms.SessionID, now time.Duration) bool {
-	doubted, other := p.doubted[id]
-	return (other && p.last[id] <= doubted) || now >= p.silentAt(id)
+	suspected, other := p.suspected[id]
+	return (other && p.last[id] <= suspected) || now >= p.silentAt(id)
 }
 
 // silentAt returns when the session's heartbeats become overdue, unless another one arrives first.

@@ -21,16 +21,16 @@ func TestSessionIsConsideredUnresponsiveWhenHeartbeatsAreOverdue(t *testing.T) {
 	if p.silent(1, now+4*beat) {
 		t.Error("silent although it was heard of again")
 	}
-	p.doubt(1, now+4*beat)
+	p.suspect(1, now+4*beat)
 	p.heard(1, now+4*beat-1)
 	if !p.silent(1, now+4*beat) {
 		t.Error("not silent although another process speaks for its node")
 	}
 	p.heard(1, now+4*beat+1)
 	if p.silent(1, now+4*beat+1) {
-		t.Error("doubted although it was heard of since")
+		t.Error("suspected although it was heard of since")
 	}
-	p.doubt(1, now+5*beat)
+	p.suspect(1, now+5*beat)
 	p.reset(now + time.Hour)
 	if p.silent(1, now+time.Hour+beat) {
 		t.Error("silent while the leader was held up")

@@ -37,9 +37,9 @@ const (
 	// unchecked means that the leader's first attempt to connect to the node is still running.
 	// Until that attempt ends, the leader assigns no sections to any node.
 	unchecked
-	// doubtful means that the leader has not yet managed to connect to the node. The node keeps its
+	// unconfirmed means that the leader has not yet managed to connect to the node. The node keeps its
 	// sections but gets no new ones.
-	doubtful
+	unconfirmed
 	// unreachable means that probes keep failing although the node is running.
 	unreachable
 )
@@ -75,7 +75,7 @@ func (r *reachability) record(err error, began, ended, heard time.Duration) {
 	case heard > r.firstFailure && ended-r.failingSince >= unreachableAfter:
 		r.reach = unreachable
 	case r.reach == unchecked:
-		r.reach = doubtful
+		r.reach = unconfirmed
 	}
 }
 
@@ -119,7 +119,7 @@ func (t *term) firstReach(node string) reach {
 	case t.l.cfg.Probe == nil:
 		return reachable
 	case t.failedProbes[node]:
-		return doubtful
+		return unconfirmed
 	}
 	return unchecked
 }
@@ -147,7 +147,7 @@ func (s *situation) avoidUnreachable(sessions []placement.Session) {
 		switch ses := &sessions[i]; s.reach[ses.ID] {
 		case unreachable:
 			ses.Draining = true
-		case doubtful:
+		case unconfirmed:
 			ses.Contact = max(ses.Contact, placement.Silent)
 		case reachable, unchecked:
 		}

@@ -143,7 +143,7 @@ func (t *term) nodeInUse(node string, at time.Duration) (terms.SessionID, bool) 
 	defer t.mu.Unlock()
 	for id, st := range t.streams {
 		if st.node == node {
-			t.liveness.doubt(id, at)
+			t.liveness.suspect(id, at)
 			t.poke()
 			return id, true
 		}

@@ -56,7 +56,7 @@ func (g *Group) FoundClosed() bool {
 
 // BootstrapMode is like FoundClosed, but also returns the reason if this node cannot tell yet. It
 // must then not bootstrap the Set.
-func (g *Group) BootstrapMode() (closed bool, doubt string) {
+func (g *Group) BootstrapMode() (closed bool, whyUnknown string) {
 	if g.cfg.FoundClosed || g.host.peerWantsClosed.Load() {
 		return true, ""
 	}
@@ -152,8 +152,8 @@ func (h *host) pollInitialMembers() string {
 	}
 	wg.Wait()
 	blockers := h.bootstrapBlockers()
-	if _, doubt := h.BootstrapMode(); len(blockers) == 0 { // Backups do not matter if a peer has the data.
-		reasons = append(reasons, doubt)
+	if _, whyUnknown := h.BootstrapMode(); len(blockers) == 0 { // Backups do not matter if a peer has the data.
+		reasons = append(reasons, whyUnknown)
 	}
 	reasons = slices.DeleteFunc(append(reasons, blockers...), func(r string) bool { return r == "" })
 	if len(reasons) == 0 && !h.cfg.PeersAreAll && h.newcomer.IsQuiet() {

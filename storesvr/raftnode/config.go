@@ -53,9 +53,9 @@ type Config struct {
 	// effect even if another store bootstraps the Set.
 	FoundClosed bool
 	// EarlierBackups, if not nil, reports whether backups of the Set exist, which has the effect of
-	// FoundClosed. While that is unknown, doubt says why, and no Set is bootstrapped open. It must not
+	// FoundClosed. While that is unknown, whyUnknown says why, and no Set is bootstrapped open. It must not
 	// block.
-	EarlierBackups func() (found bool, doubt string)
+	EarlierBackups func() (found bool, whyUnknown string)
 	// Timeout is how long a follower waits to hear from the leader before it starts an election.
 	Timeout time.Duration
 	// SnapshotThreshold, TrailingLogs and SnapshotInterval are documented in storesvr.Config.

@@ -44,12 +44,12 @@ type host struct {
 // Preamble returns the handshake message to send to the peer with the given ID.
 func (h *host) Preamble(to string) raftnet.Preamble {
 	id := h.st.Identity.Identity()
-	closed, doubt := h.BootstrapMode()
+	closed, whyUnknown := h.BootstrapMode()
 	return raftnet.Preamble{
 		Cluster: h.cfg.Cluster, Set: h.cfg.Set, Node: h.cfg.ID, Founding: id.Founding,
 		Unborn: h.hasNoData(&id), Founders: h.founders(), Members: h.members(), Marks: id.Marks, Seen: id.Seen[to],
 		Idle: h.idle(), Page: h.compared.digest(), MaxVersion: state.MaxVersion, RequestsMax: h.cfg.RequestsMax,
-		FoundClosed: id.Founding == "" && closed, SeeksBackups: id.Founding == "" && doubt != "",
+		FoundClosed: id.Founding == "" && closed, SeeksBackups: id.Founding == "" && whyUnknown != "",
 	}
 }
 

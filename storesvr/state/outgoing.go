@@ -202,9 +202,9 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 
 // vacateUnless records that an AllocSvr has stopped serving a chunk of migrating keys. It refuses
 // if the AllocSvr has just reported an invalid counter for any of them.
-func (out Outgoings) vacateUnless(doubted []terms.Key, session terms.SessionID, op *Op) Refusal {
+func (out Outgoings) vacateUnless(contradicted []terms.Key, session terms.SessionID, op *Op) Refusal {
 	if o := out[op.Move]; o != nil {
-		for _, k := range doubted {
+		for _, k := range contradicted {
 			if o.Range.Contains(k.Space, k.Position()) {
 				return RefusedCur
 			}

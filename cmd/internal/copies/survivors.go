@@ -36,7 +36,7 @@ func (p *Plan) noteOwnership() {
 		p.note("returning the current chunk of move %d to Set %s without a gap, because Set %s has not served it",
 			c.Move, c.Source, c.Target)
 	}
-	for _, c := range p.Ownership.Doubtful {
+	for _, c := range p.Ownership.MaybeServed {
 		p.note("warning: Set %s will close when this node starts, because Set %s may have served the current chunk "+
 			"of move %d: then run seqctl reopen with the --age of this data", c.Source, c.Target, c.Move)
 	}

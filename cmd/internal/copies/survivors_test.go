@@ -35,8 +35,8 @@ func TestAMigrationMayHaveBroughtTheMarginOfAnySurvivor(t *testing.T) {
 
 func TestThePlanSaysWhichSetWillClose(t *testing.T) {
 	p := &Plan{Ownership: &rebuild.Ownership{
-		Unserved: []rebuild.Chunk{{Move: 2, Source: "s2", Target: "s3"}},
-		Doubtful: []rebuild.Chunk{{Move: 3, Source: "s4", Target: "s1"}},
+		Unserved:    []rebuild.Chunk{{Move: 2, Source: "s2", Target: "s3"}},
+		MaybeServed: []rebuild.Chunk{{Move: 3, Source: "s4", Target: "s1"}},
 	}}
 	p.noteOwnership()
 	notes := strings.Join(p.notes, "\n")

@@ -218,8 +218,8 @@ func (ex *exporting) flush(ctx context.Context) error {
 			if err := ex.write(row); err != nil {
 				return err
 			}
-		} else if row.Doubt != nil {
-			return fmt.Errorf("%s: line %d has no counter: %w", inputName(ex.list), row.Line, row.Doubt)
+		} else if row.Warning != nil {
+			return fmt.Errorf("%s: line %d has no counter: %w", inputName(ex.list), row.Line, row.Warning)
 		} else if row.Line > 0 && !isListHeader(row) {
 			if ex.missing++; ex.missing <= sampleRows {
 				ex.missingSamples = append(ex.missingSamples, rowName(row))

@@ -140,11 +140,11 @@ func TestUnreachableBucketDelaysOnlyASetWithoutData(t *testing.T) {
 		p.log = &logBuffer{}
 		p.start()
 	}
-	const doubt = "it is unknown whether s3://backups/chat has backups of the Set"
-	for i, why := range []string{"n3 is still looking for backups", "n3 is still looking for backups", doubt} {
+	const whyUnknown = "it is unknown whether s3://backups/chat has backups of the Set"
+	for i, why := range []string{"n3 is still looking for backups", "n3 is still looking for backups", whyUnknown} {
 		c.await(why, func() bool { return strings.Contains(c.nodes[i].log.String(), why) })
 	}
-	c.eventually("curl -s http://" + c.http[2] + "/readyz | grep '" + doubt + ".*found_closed.*without backup_url'")
+	c.eventually("curl -s http://" + c.http[2] + "/readyz | grep '" + whyUnknown + ".*found_closed.*without backup_url'")
 
 	outage.Store(false)
 	c.eventually(c.ctl + "status | grep 'is closed'")

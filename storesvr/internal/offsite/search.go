@@ -22,22 +22,22 @@ type Search struct {
 }
 
 type searchResult struct {
-	found bool
-	doubt string
+	found      bool
+	whyUnknown string
 }
 
 // NewSearch returns a Search that has no answer yet. It makes no request.
 func (u *Uploader) NewSearch(set string) *Search {
 	s := &Search{uploader: u, set: set}
-	s.noteDoubt("it has not answered yet")
+	s.noteUnknown("it has not answered yet")
 	return s
 }
 
-// Result reports whether the bucket has backups of the Set. While that is unknown, doubt says why, and
+// Result reports whether the bucket has backups of the Set. While that is unknown, whyUnknown says why, and
 // what the operator can do.
-func (s *Search) Result() (found bool, doubt string) {
+func (s *Search) Result() (found bool, whyUnknown string) {
 	r := s.result.Load()
-	return r.found, r.doubt
+	return r.found, r.whyUnknown
 }
 
 // Run asks the bucket until it answers, until the store has data, or until ctx ends.
@@ -49,7 +49,7 @@ func (s *Search) Run(ctx context.Context, hasData func() bool) {
 			return
 		}
 		// A bucket that does not exist is no answer either, because its name may be misspelled.
-		s.noteDoubt(err.Error())
+		s.noteUnknown(err.Error())
 		if !notify.Pause(ctx, searchRetry) {
 			return
 		}
@@ -67,7 +67,7 @@ func (s *Search) noteAnswer(names []string) {
 	s.result.Store(&searchResult{found: found})
 }
 
-func (s *Search) noteDoubt(cause string) {
-	s.result.Store(&searchResult{doubt: fmt.Sprintf("it is unknown whether %.300s has backups of the Set (%.400s): make the bucket readable, "+
+func (s *Search) noteUnknown(cause string) {
+	s.result.Store(&searchResult{whyUnknown: fmt.Sprintf("it is unknown whether %.300s has backups of the Set (%.400s): make the bucket readable, "+
 		"or set found_closed and restore a backup; only if the Set is new, start it once without backup_url", s.uploader.folder.URL.Plain(), cause)})
 }

@@ -75,9 +75,9 @@ type Row struct {
 	Identity uint64
 	// Err is the reason why the row is invalid, or nil.
 	Err error
-	// Doubt is a warning that the exporting tool may have altered the key, or nil. Reader does not
+	// Warning is nil unless the exporting tool may have altered the key. Reader does not
 	// try to repair such a key.
-	Doubt error
+	Warning error
 }
 
 // Reader reads the rows of a file.
@@ -218,7 +218,7 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 		row.Key, err = r.parseKey(key, exported && key.quoted)
 	}
 	if err != nil && key.text != "" && r.isList() && r.options.KeyFormat == "" {
-		row.Key, row.Doubt, err = key.text, err, nil
+		row.Key, row.Warning, err = key.text, err, nil
 	}
 	if err == nil && len(r.moreKeys) > 0 {
 		row.Key, err = r.appendKeyParts(row.Key, rec)
