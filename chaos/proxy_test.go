@@ -46,7 +46,7 @@ func (w *lossyProxy) connect(to string) {
 			}
 			return request, true
 		}
-		w.Pass(client, to, count, func(reply []byte) ([]byte, bool) {
+		w.Forward(client, to, count, func(reply []byte) ([]byte, bool) {
 			if bytes.Contains(reply, firstNumbers) && asked.Load() >= requestBytes && w.losing.CompareAndSwap(true, false) {
 				w.lost.Add(1)
 				return nil, false

@@ -75,7 +75,7 @@ func TestTheLogAndTheHookTellFiveCausesOfSlowCallsApart(t *testing.T) {
 	node := f.p.Allocs[0]
 	var linkDelay atomic.Int64
 	link.Serve(func(c net.Conn) {
-		link.Pass(c, node.RPCAddr, nil, func(data []byte) ([]byte, bool) {
+		link.Forward(c, node.RPCAddr, nil, func(data []byte) ([]byte, bool) {
 			time.Sleep(time.Duration(linkDelay.Load()))
 			return data, true
 		})

@@ -11,9 +11,9 @@ import (
 const (
 	// waitersLinger is how long the background goroutine keeps running without requests.
 	waitersLinger = time.Second
-	// passPerRequest times the number of waiting requests is the minimum delay between deadline
+	// checkDelayPerRequest times the number of waiting requests is the minimum delay between deadline
 	// checks. It limits the CPU that those checks use under load.
-	passPerRequest = 2 * time.Microsecond
+	checkDelayPerRequest = 2 * time.Microsecond
 )
 
 // waiters holds all parked allocations. One goroutine steps them after each commit, on news, and
@@ -96,7 +96,7 @@ func (w *waiters) run() {
 		w.mu.Lock()
 		w.wakeAt = next
 		w.mu.Unlock()
-		timer.Reset(max(time.Until(next), time.Duration(len(all))*passPerRequest))
+		timer.Reset(max(time.Until(next), time.Duration(len(all))*checkDelayPerRequest))
 		w.s.sleep(timer, w.wake, news, committed)
 	}
 }

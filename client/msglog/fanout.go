@@ -20,26 +20,26 @@ const (
 
 // fanOut stores one message in many conversations, a chunk at a time.
 //
-// A key that gets no number must not use up the time of the others. The first pass therefore waits only
+// A key that gets no number must not use up the time of the others. The first round therefore waits only
 // briefly for numbers, and the second gives the remaining time to the conversations that got none. Both
 // use the same request IDs, so an allocation that was cut short wastes no number.
 type fanOut struct {
 	log  *Log
 	id   string
 	body []byte
-	// patient is set if the caller's deadline asks the SDK to wait for a Set that is down. The first pass
+	// patient is set if the caller's deadline asks the SDK to wait for a Set that is down. The first round
 	// hides that deadline from it.
 	patient bool
-	// allocErr is the first allocation that has failed, and lateErr one that the latest pass has cut short.
+	// allocErr is the first allocation that has failed, and lateErr one that the latest round has cut short.
 	allocErr, lateErr error
 }
 
 func (f *fanOut) run(ctx context.Context, targets []*target) error {
 	deadline, ok := ctx.Deadline()
 	f.patient = ok && time.Until(deadline) > client.DefaultBudget
-	late, err := f.pass(ctx, targets, briefWait)
+	late, err := f.round(ctx, targets, briefWait)
 	if err == nil {
-		_, err = f.pass(ctx, late, patientWait)
+		_, err = f.round(ctx, late, patientWait)
 	}
 	return cmp.Or(err, f.allocErr, f.lateErr)
 }
@@ -65,9 +65,9 @@ func patientWait(ctx context.Context, _ int) time.Duration {
 	return time.Until(deadline) / 5 * 4
 }
 
-// pass tries every chunk, and returns the targets that got no number in time. It stops only if ctx ends or
+// round tries every chunk, and returns the targets that got no number in time. It stops only if ctx ends or
 // the database fails, because the other chunks would then take numbers that they cannot store.
-func (f *fanOut) pass(ctx context.Context, targets []*target, wait waitRule) (late []*target, err error) {
+func (f *fanOut) round(ctx context.Context, targets []*target, wait waitRule) (late []*target, err error) {
 	l, chunks := f.log, slices.Collect(slices.Chunk(targets, fanOutMax))
 	f.lateErr = nil
 	for i, chunk := range chunks {

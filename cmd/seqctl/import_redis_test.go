@@ -256,7 +256,7 @@ func TestImportCanBeRunAgainAfterAFailoverDuringItsScan(t *testing.T) {
 	defer admin.Close()
 	var failedOver atomic.Bool
 	primary.Serve(func(c net.Conn) {
-		primary.Pass(c, old, func(request []byte) ([]byte, bool) {
+		primary.Forward(c, old, func(request []byte) ([]byte, bool) {
 			if bytes.Contains(bytes.ToLower(request), []byte("scan")) && !failedOver.Swap(true) {
 				host, port, _ := net.SplitHostPort(promoted)
 				removed := admin.Remove(t.Context(), "chat").Err()

@@ -64,7 +64,7 @@ func (d *download) request() error {
 	f := d.folder
 	key, began := f.URL.Join(d.name).Key, time.Now()
 	body, info, header, err := f.client.GetObject(d.ctx, f.URL.Bucket, key, options)
-	for err != nil && f.outage.mayPass(err) && time.Since(began) < f.outage.limit && d.pause() {
+	for err != nil && f.outage.isTransient(err) && time.Since(began) < f.outage.limit && d.pause() {
 		body, info, header, err = f.client.GetObject(d.ctx, f.URL.Bucket, key, options)
 	}
 	if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {

@@ -28,9 +28,9 @@ func (o *outage) end() {
 	o.began, o.answered = time.Time{}, true
 }
 
-// mayPass reports whether a request that has failed with err is worth repeating. A server that has never
+// isTransient reports whether a request that has failed with err is worth repeating. A server that has never
 // answered is not waited for, because its address may be wrong.
-func (o *outage) mayPass(err error) bool {
+func (o *outage) isTransient(err error) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	status := minio.ToErrorResponse(err).StatusCode

@@ -24,7 +24,7 @@ func (r *Request) watchExact(ctx context.Context, opts WatchOptions, report func
 	for {
 		positions := newPositionFilter(len(r.Items), opts.Resume != nil)
 		err := r.watchLocal(0, resumable, localStream{ctx, report, positions})
-		if err != nil && !passing(codeOf(err)) {
+		if err != nil && !isTransient(codeOf(err)) {
 			return
 		}
 		if !notify.Pause(ctx, exactRetryPause) {
@@ -33,8 +33,8 @@ func (r *Request) watchExact(ctx context.Context, opts WatchOptions, report func
 	}
 }
 
-// passing reports whether a local failure can clear without the help of another AllocSvr.
-func passing(c seqpb.Code) bool {
+// isTransient reports whether a local failure can clear without the help of another AllocSvr.
+func isTransient(c seqpb.Code) bool {
 	return c == seqpb.Code_CODE_NOT_READY || c == seqpb.Code_CODE_UNAVAILABLE || c == seqpb.Code_CODE_LEASE_EXPIRED
 }
 
@@ -48,7 +48,7 @@ type localStream struct {
 func (s localStream) Context() context.Context { return s.ctx }
 
 func (s localStream) Send(m *seqpb.KeyValues) error {
-	if position := s.positions.pass(m); len(m.Index) > 0 || position != nil {
+	if position := s.positions.filter(m); len(m.Index) > 0 || position != nil {
 		s.report(&seqpb.KeyValues{Index: m.Index, Current: m.Current, Missed: m.Missed, Position: position})
 	}
 	if len(m.Failures) > 0 {

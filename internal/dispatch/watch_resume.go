@@ -28,8 +28,8 @@ func newPositionFilter(keys int, resumed bool) *positionFilter {
 	return &positionFilter{told: make([]bool, keys), untold: keys}
 }
 
-// pass must see every message. It returns the position to send with it, or nil.
-func (f *positionFilter) pass(m *seqpb.KeyValues) *seqpb.WatchPosition {
+// filter must see every message. It returns the position to send with it, or nil.
+func (f *positionFilter) filter(m *seqpb.KeyValues) *seqpb.WatchPosition {
 	for _, i := range m.Index {
 		if f.untold > 0 && !f.told[i] {
 			f.told[i] = true

@@ -28,7 +28,7 @@ func startBalancer(t *testing.T, to *Cluster) *balancer {
 	b.pointAt(to)
 	b.Serve(func(c net.Conn) {
 		targets := *b.target.Load()
-		b.Pass(c, targets[int(b.accepted.Add(1))%len(targets)], nil, nil)
+		b.Forward(c, targets[int(b.accepted.Add(1))%len(targets)], nil, nil)
 	})
 	return b
 }

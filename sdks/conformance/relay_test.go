@@ -55,7 +55,7 @@ func startRelayOn(t *testing.T, host, target string) *relay {
 			}
 			return data, true
 		}
-		p.Pass(client, *r.target.Load(), filter, filter)
+		p.Forward(client, *r.target.Load(), filter, filter)
 	})
 	return r
 }

@@ -141,10 +141,10 @@ func (s *Store) Cut(f Filter, after terms.Key, limit int) *Cut {
 }
 
 const (
-	// pageStepsMax limits how many keys a scan examines before it returns a page of results. Passing by
-	// passedPerStep keys of other sections costs as much as examining one.
-	pageStepsMax  = 64 << 10
-	passedPerStep = 4
+	// pageStepsMax limits how many keys a scan examines before it returns a page of results. Skipping
+	// skippedPerStep keys of other sections costs as much as examining one.
+	pageStepsMax   = 64 << 10
+	skippedPerStep = 4
 	// A page with largePage records probably fills up, so it gets all its memory at once.
 	largePage = 1024
 )
@@ -170,7 +170,7 @@ func (c *Cut) read() (page []KeyRecord, next terms.Key, done bool, err error) {
 	for sec := range listed {
 		listed[sec] = c.filter.Of[terms.Section(sec)]
 	}
-	for steps, passed := 0, 0; steps+passed/passedPerStep < pageStepsMax; {
+	for steps, skipped := 0, 0; steps+skipped/skippedPerStep < pageStepsMax; {
 		more, err := keys.nextKey()
 		switch {
 		case !more || c.filter.beyond(keys.key):
@@ -178,7 +178,7 @@ func (c *Cut) read() (page []KeyRecord, next terms.Key, done bool, err error) {
 		case keys.key == c.after && c.after != terms.Key{}:
 			continue
 		case c.filter.Of != nil && !listed[keys.key.Section(c.filter.Sections)]:
-			passed++
+			skipped++
 			next = keys.key
 			continue
 		}

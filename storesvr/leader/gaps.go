@@ -41,7 +41,7 @@ func (t settler) run() {
 	for t.ctx.Err() == nil {
 		todo, err := t.loadLostKeys()
 		if err == nil {
-			err = (&pass{settler: t, todo: todo, loaded: len(todo)}).run()
+			err = (&settlement{settler: t, todo: todo, loaded: len(todo)}).run()
 		}
 		if err != nil && t.ctx.Err() == nil {
 			t.log.Warn("could not record the gaps of lost owners", zap.Error(err))
@@ -129,8 +129,8 @@ func atRisk(todo map[uncleanEpoch]bool) disk.Filter {
 	return f
 }
 
-// pass settles the epochs that were unclean when it began. Later losses are left to the next pass.
-type pass struct {
+// settlement settles the epochs that were unclean when it began. Later losses are left to the next settlement.
+type settlement struct {
 	settler
 	todo map[uncleanEpoch]bool
 	// loaded counts the unclean epochs whose keys the next owners have had the chance to load.
@@ -140,7 +140,7 @@ type pass struct {
 	found []lostKey
 }
 
-// pausesMax limits how often a pass waits for a later loss, so that it ends however often nodes are lost.
+// pausesMax limits how often a settlement waits for a later loss, so that it ends however often nodes are lost.
 const pausesMax = 3
 
 // lostKey is a key with a reservation in an unclean epoch.
@@ -151,7 +151,7 @@ type lostKey struct {
 
 // run finds the number ranges that crashed AllocSvrs had reserved, and records each as a gap.
 // One scan is enough, because an AllocSvr cannot reserve more numbers after losing a section.
-func (p *pass) run() error {
+func (p *settlement) run() error {
 	f := atRisk(p.todo)
 	began, keys := time.Now(), 0
 	for after, done := (terms.Key{}), false; !done; {
@@ -181,8 +181,8 @@ func (p *pass) run() error {
 }
 
 // pauseForNewLoss lets the next owners of a later loss load its keys first. They may be the keys that
-// this pass is about to settle, after which no record would show that they were in use.
-func (p *pass) pauseForNewLoss() error {
+// this settlement is about to settle, after which no record would show that they were in use.
+func (p *settlement) pauseForNewLoss() error {
 	if p.pauses == pausesMax || p.countUnclean() <= p.loaded {
 		return nil
 	}
@@ -192,7 +192,7 @@ func (p *pass) pauseForNewLoss() error {
 	return err
 }
 
-func (p *pass) recordGaps() error {
+func (p *settlement) recordGaps() error {
 	slices.SortStableFunc(p.found, func(a, b lostKey) int { return compareUnclean(a.in, b.in) })
 	for rest := p.found; len(rest) > 0; {
 		if err := p.pauseForNewLoss(); err != nil {
@@ -222,7 +222,7 @@ func (p *pass) recordGaps() error {
 	return nil
 }
 
-func (p *pass) endEpochs() error {
+func (p *settlement) endEpochs() error {
 	var steps []state.Settle
 	// The epochs of a section end in ascending order, as its grants require.
 	for _, u := range slices.SortedFunc(maps.Keys(p.todo), compareUnclean) {
@@ -237,7 +237,7 @@ func (p *pass) endEpochs() error {
 }
 
 // commit applies the steps in order, in one command if the cluster version allows.
-func (p *pass) commit(steps []state.Settle) error {
+func (p *settlement) commit(steps []state.Settle) error {
 	if p.l.group.ClusterVersion() >= state.SettleManyVersion {
 		_, err := p.l.group.Propose(p.ctx, state.SettleMany{Steps: steps})
 		return err

@@ -46,9 +46,9 @@ const (
 
 // reachability tracks the results of probing one AllocSvr's address. It is guarded by term.mu.
 type reachability struct {
-	reach  reach
-	reason string
-	passes int
+	reach     reach
+	reason    string
+	successes int
 	// failing is set while probes fail. The two times are the start and end of the first failed
 	// probe.
 	failing                    bool
@@ -61,13 +61,13 @@ type reachability struct {
 func (r *reachability) record(err error, began, ended, heard time.Duration) {
 	if err == nil {
 		r.failing = false
-		r.passes++
-		if r.reach != unreachable || r.passes >= probesToRecover {
+		r.successes++
+		if r.reach != unreachable || r.successes >= probesToRecover {
 			r.reach = reachable
 		}
 		return
 	}
-	r.passes, r.reason = 0, fmt.Sprintf("%.300s", strings.ToValidUTF8(err.Error(), "?"))
+	r.successes, r.reason = 0, fmt.Sprintf("%.300s", strings.ToValidUTF8(err.Error(), "?"))
 	if !r.failing {
 		r.failing, r.failingSince, r.firstFailure = true, began, ended
 	}

@@ -43,21 +43,21 @@ var errStopped = errors.New("the cursor was stopped")
 func newCursor(ctx context.Context, c *Copy, share *Share, into []terms.Space) *cursor {
 	cur := &cursor{Copy: c, Share: share, ownID: map[terms.SpaceID]terms.SpaceID{}}
 	// A file has its spaces in the order of its own IDs. Where the other cluster's order differs, the
-	// file is read once more. pass says in which reading a space is due.
-	pass, passes := map[terms.SpaceID]int{}, 1
+	// file is read once more. scanOf says in which reading a space is due.
+	scanOf, scans := map[terms.SpaceID]int{}, 1
 	var previous terms.SpaceID
 	for _, space := range slices.SortedFunc(slices.Values(into), func(a, b terms.Space) int { return cmp.Compare(a.ID, b.ID) }) {
 		if own, ok := match(c.Meta.Spaces(), space); ok {
 			if own.ID < previous {
-				passes++
+				scans++
 			}
-			cur.ownID[space.ID], pass[own.ID], previous = own.ID, passes-1, own.ID
+			cur.ownID[space.ID], scanOf[own.ID], previous = own.ID, scans-1, own.ID
 		}
 	}
 	cur.next, cur.stop = iter.Pull(func(yield func(counter) bool) {
-		for i := 0; i < passes && cur.err == nil; i++ {
+		for i := 0; i < scans && cur.err == nil; i++ {
 			cur.err = c.each(ctx, func(n backup.Counter, issued terms.Seq, gaps []state.Gap) error {
-				if pass[n.Space.ID] != i {
+				if scanOf[n.Space.ID] != i {
 					return nil
 				}
 				if key, err := Locate(into, n); err != nil || key.Position() != n.Key.Position() {

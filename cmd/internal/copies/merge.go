@@ -80,7 +80,7 @@ func (m *merger) mergeMeta(settings *state.Meta, all []*Copy) {
 			meta.Recovery.Restores = slices.Concat(meta.Recovery.Restores, c.Meta.Recovery.Restores)
 		}
 		if c.Progress().Related(all[0].Progress()) {
-			m.passVersionsOf(c)
+			m.raiseVersionsTo(c)
 		}
 	}
 	m.Shares[highest].Leads = true
@@ -88,9 +88,9 @@ func (m *merger) mergeMeta(settings *state.Meta, all []*Copy) {
 	meta.Recovery.Restores = slices.Compact(meta.Recovery.Restores)
 }
 
-// passVersionsOf raises the version numbers to those of a copy. Nodes and clients may have cached
+// raiseVersionsTo raises the version numbers to those of a copy. Nodes and clients may have cached
 // them, and would ignore lower ones.
-func (m *merger) passVersionsOf(c *Copy) {
+func (m *merger) raiseVersionsTo(c *Copy) {
 	meta := m.Meta
 	m.applied = max(m.applied, c.Applied)
 	meta.RouteVersion = max(meta.RouteVersion, c.Meta.RouteVersion)

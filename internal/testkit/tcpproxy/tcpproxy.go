@@ -32,7 +32,7 @@ func Listen(t testing.TB, host string) *Proxy {
 func Start(t testing.TB, target string) *Proxy {
 	t.Helper()
 	p := Listen(t, "127.0.0.1")
-	p.Serve(func(client net.Conn) { p.Pass(client, target, nil, nil) })
+	p.Serve(func(client net.Conn) { p.Forward(client, target, nil, nil) })
 	return p
 }
 
@@ -62,8 +62,8 @@ func (p *Proxy) Serve(handle func(client net.Conn)) {
 // connection stays open afterwards. A nil Filter delivers everything.
 type Filter func(data []byte) (deliver []byte, open bool)
 
-// Pass connects client to target, and returns when the connection has ended.
-func (p *Proxy) Pass(client net.Conn, target string, requests, replies Filter) {
+// Forward connects client to target, and returns when the connection has ended.
+func (p *Proxy) Forward(client net.Conn, target string, requests, replies Filter) {
 	defer client.Close()
 	server, err := new(net.Dialer).DialContext(p.ctx, "tcp", target)
 	if err != nil {

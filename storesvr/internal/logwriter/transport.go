@@ -76,12 +76,12 @@ func (t *Transport) receive() {
 		}
 		// After an error the node stops, and closing the network ends the request.
 		if t.storeTermOf(rpc.Command) == nil {
-			t.pass(rpc)
+			t.forward(rpc)
 		}
 	}
 }
 
-func (t *Transport) pass(rpc raft.RPC) {
+func (t *Transport) forward(rpc raft.RPC) {
 	select {
 	case t.requests <- rpc:
 	case <-t.closed:
@@ -128,7 +128,7 @@ func (t *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 		if t.writer.cfg.Follows() {
 			handle(rpc)
 		} else {
-			t.pass(rpc)
+			t.forward(rpc)
 		}
 	})
 }

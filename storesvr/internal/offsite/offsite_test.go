@@ -28,7 +28,7 @@ func relay(t *testing.T, server string, limit *atomic.Int64) (addr string) {
 	proxy := tcpproxy.Listen(t, "127.0.0.1")
 	proxy.Serve(func(client net.Conn) {
 		left := limit.Load()
-		proxy.Pass(client, server, func(data []byte) (deliver []byte, open bool) {
+		proxy.Forward(client, server, func(data []byte) (deliver []byte, open bool) {
 			n := min(left, int64(len(data)))
 			left -= n
 			return data[:n], left > 0

@@ -165,11 +165,11 @@ func (n *Newcomer) handleRPC(rpc raft.RPC) {
 		n.FirstCommit.CompareAndSwap(0, q.LeaderCommitIndex)
 	}
 	if !ok || n.CaughtUp.Load() {
-		n.pass(rpc)
+		n.forward(rpc)
 		return
 	}
 	inner := make(chan raft.RPCResponse, 1)
-	if !n.pass(raft.RPC{Command: q, RespChan: inner}) {
+	if !n.forward(raft.RPC{Command: q, RespChan: inner}) {
 		reject(rpc, errRaftStopped)
 		return
 	}
@@ -255,7 +255,7 @@ func (n *Newcomer) Done() {
 	}
 }
 
-func (n *Newcomer) pass(rpc raft.RPC) bool {
+func (n *Newcomer) forward(rpc raft.RPC) bool {
 	select {
 	case n.out <- rpc:
 		return true
