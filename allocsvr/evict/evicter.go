@@ -175,8 +175,8 @@ func (v *Evicter) step(ctx context.Context) {
 	}
 	var items []storelink.Item
 	for n := 0; n < stepShelves && len(items) < piece.Keys; n++ {
-		room := v.pressed && used-int64(len(v.leaving)) > g.low
-		if !room && !v.aging {
+		needsRoom := v.pressed && used-int64(len(v.leaving)) > g.low
+		if !needsRoom && !v.aging {
 			break
 		}
 		sh, ok := v.next()
@@ -185,7 +185,7 @@ func (v *Evicter) step(ctx context.Context) {
 			v.lapping, v.aging = false, false
 			break
 		}
-		items = append(items, v.scanShelf(sh, now.Sub(v.begun), room)...)
+		items = append(items, v.scanShelf(sh, now.Sub(v.begun), needsRoom)...)
 	}
 	v.behind = len(items) >= piece.Keys
 	if len(items) > 0 {
@@ -227,8 +227,8 @@ func (v *Evicter) next() (arena.Shelf, bool) {
 }
 
 // scanShelf scans one page and starts evicting its idle keys, unless their space is resident. If the
-// room parameter is true, memory is short, and a page without recently used keys is evicted entirely.
-func (v *Evicter) scanShelf(sh arena.Shelf, now time.Duration, room bool) []storelink.Item {
+// needsRoom parameter is true, memory is short, and a page without recently used keys is evicted entirely.
+func (v *Evicter) scanShelf(sh arena.Shelf, now time.Duration, needsRoom bool) []storelink.Item {
 	defer v.cfg.Arena.Guard().Enter().Exit()
 	v.held, v.picked = v.held[:0], v.picked[:0]
 	open, youngest := false, arena.AgeMax
@@ -238,7 +238,7 @@ func (v *Evicter) scanShelf(sh arena.Shelf, now time.Duration, room bool) []stor
 			open, youngest = true, min(youngest, h.Age)
 		}
 	})
-	whole := room && open && v.pace.evictable(youngest, v.crowded)
+	whole := needsRoom && open && v.pace.evictable(youngest, v.crowded)
 	if whole {
 		sh.Leave()
 		v.squeezed.Store(sh.Space(), time.Now())

@@ -78,7 +78,7 @@ func (f Follower) expectedRows(limit int) int {
 func (l *Log) scanAll(ctx context.Context, followers []Follower) (all []scan, err error) {
 	for len(followers) > 0 {
 		n, rows := 0, 0
-		for n < min(len(followers), batchRoomsMax) && rows+followRows <= readRowsMax {
+		for n < min(len(followers), batchConversationsMax) && rows+followRows <= readRowsMax {
 			rows += followers[n].expectedRows(followRows)
 			n++
 		}

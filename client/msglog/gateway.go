@@ -44,13 +44,13 @@ type Gateway struct {
 	// changed wakes dispatch.
 	changed chan struct{}
 
-	// membership keeps the watch's keys equal to those of rooms. It is taken before mu, which the watch's
+	// membership keeps the watch's keys equal to those of convs. It is taken before mu, which the watch's
 	// updates need.
 	membership sync.Mutex
 	watch      *client.KeyWatch
 
 	mu    sync.Mutex // guards the fields below, and those of every room, batch and Subscription
-	rooms map[string]*room
+	convs map[string]*conv
 	// batches are waiting for their query. fresh is the one that new reports join, or nil.
 	batches       []*batch
 	fresh         *batch
@@ -65,7 +65,7 @@ type Gateway struct {
 }
 
 // room is a conversation that has subscriptions.
-type room struct {
+type conv struct {
 	name string
 	subs map[*Subscription]struct{}
 	// issued is the highest number that seqsvr has reported. reported is zero before the first report.
@@ -76,7 +76,7 @@ type room struct {
 // Subscription is one device's place in one conversation.
 type Subscription struct {
 	gateway *Gateway
-	room    *room
+	conv    *conv
 	// ready wakes Next.
 	ready chan struct{}
 
@@ -118,7 +118,7 @@ func (l *Log) NewGateway(ctx context.Context, c *client.Client, onError func(err
 		return nil, fmt.Errorf("msglog: %w", err)
 	}
 	g := &Gateway{
-		log: l, onError: onError, started: time.Now(), changed: make(chan struct{}, 1), rooms: map[string]*room{},
+		log: l, onError: onError, started: time.Now(), changed: make(chan struct{}, 1), convs: map[string]*conv{},
 		live: readQueue{rowsMax: readRowsMax}, backlog: readQueue{rowsMax: readRowsMax},
 	}
 	g.ctx, g.stop = context.WithCancel(context.WithoutCancel(ctx))
@@ -140,7 +140,7 @@ func (g *Gateway) end(why error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.stop()
-	for _, r := range g.rooms {
+	for _, r := range g.convs {
 		for s := range r.subs {
 			s.fail(why)
 		}
@@ -163,12 +163,12 @@ func (g *Gateway) Add(conversation string, cursor int64) (*Subscription, error) 
 		g.mu.Unlock()
 		return nil, fmt.Errorf("msglog: the gateway is closed: %w", ErrRemoved)
 	}
-	r, watched := g.rooms[conversation]
+	r, watched := g.convs[conversation]
 	if !watched {
-		r = &room{name: conversation, subs: map[*Subscription]struct{}{}}
-		g.rooms[conversation] = r
+		r = &conv{name: conversation, subs: map[*Subscription]struct{}{}}
+		g.convs[conversation] = r
 	}
-	s := &Subscription{gateway: g, room: r, ready: make(chan struct{}, 1), cursor: cursor, taken: cursor}
+	s := &Subscription{gateway: g, conv: r, ready: make(chan struct{}, 1), cursor: cursor, taken: cursor}
 	r.subs[s] = struct{}{}
 	g.readSoon(s)
 	g.mu.Unlock()
@@ -182,7 +182,7 @@ func (g *Gateway) Add(conversation string, cursor int64) (*Subscription, error) 
 	return s, nil
 }
 
-func (g *Gateway) key(r *room) client.Key { return client.In(g.log.cfg.Space, r.name) }
+func (g *Gateway) key(r *conv) client.Key { return client.In(g.log.cfg.Space, r.name) }
 
 // Remove ends the subscription, and discards the messages that Next has not returned. It may be called
 // more than once.
@@ -191,7 +191,7 @@ func (s *Subscription) Remove() {
 	g.membership.Lock()
 	defer g.membership.Unlock()
 	if wasLast := g.forget(s); wasLast {
-		g.watch.Remove(g.key(s.room))
+		g.watch.Remove(g.key(s.conv))
 	}
 }
 
@@ -199,15 +199,15 @@ func (s *Subscription) Remove() {
 func (g *Gateway) forget(s *Subscription) (wasLast bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if _, present := s.room.subs[s]; !present {
+	if _, present := s.conv.subs[s]; !present {
 		return false
 	}
 	s.fail(ErrRemoved)
-	delete(s.room.subs, s)
-	if len(s.room.subs) > 0 || g.rooms[s.room.name] != s.room { // See refuse.
+	delete(s.conv.subs, s)
+	if len(s.conv.subs) > 0 || g.convs[s.conv.name] != s.conv { // See refuse.
 		return false
 	}
-	delete(g.rooms, s.room.name)
+	delete(g.convs, s.conv.name)
 	return true
 }
 
@@ -225,7 +225,7 @@ func (s *Subscription) Next(ctx context.Context) (Page, error) {
 		page, err := s.take()
 		if err != nil {
 			notify.Ring(s.ready) // for any other caller
-			return Page{}, fmt.Errorf("msglog: following %q: %w", s.room.name, err)
+			return Page{}, fmt.Errorf("msglog: following %q: %w", s.conv.name, err)
 		}
 		if len(page.Messages) > 0 || page.Purged {
 			return page, nil
@@ -254,7 +254,7 @@ func (s *Subscription) take() (Page, error) {
 	s.taken, s.asking = max(s.taken, page.Cursor), len(page.Messages) == 0
 	if scheduled := s.reading || s.queued || s.batch != nil; !scheduled && s.behind() {
 		// The Gateway had stopped reading for it.
-		s.live = s.live && s.room.issued-s.cursor <= followRows
+		s.live = s.live && s.conv.issued-s.cursor <= followRows
 		s.gateway.readSoon(s)
 	}
 	return page, s.err
@@ -276,7 +276,7 @@ func (s *Subscription) full() bool {
 // behind reports whether the Gateway has to read for the subscription. A cursor above the reported number
 // is read once, because it is either newer than the report or invalid.
 func (s *Subscription) behind() bool {
-	r := s.room
+	r := s.conv
 	if s.err != nil || r.reported.IsZero() || s.full() {
 		return false
 	}
@@ -350,8 +350,8 @@ func (g *Gateway) refuse(f client.KeyFailure) {
 	g.watch.Remove(f.Key)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if r := g.rooms[f.Key.Text()]; r != nil {
-		delete(g.rooms, r.name)
+	if r := g.convs[f.Key.Text()]; r != nil {
+		delete(g.convs, r.name)
 		for s := range r.subs {
 			s.fail(f.Err)
 		}
@@ -363,7 +363,7 @@ func (g *Gateway) report(readings []client.Reading) {
 	defer g.mu.Unlock()
 	now := time.Now()
 	for _, reading := range readings {
-		r := g.rooms[reading.Key.Text()]
+		r := g.convs[reading.Key.Text()]
 		if r == nil || (reading.Current <= r.issued && !r.reported.IsZero()) {
 			continue
 		}

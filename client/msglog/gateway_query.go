@@ -94,7 +94,7 @@ func (g *Gateway) runVoidingTurn(subs []*Subscription, vacancies [][]vacancy) {
 		s.reading, s.vacancies = false, scans[i].vacancies
 		switch {
 		case !s.behind():
-		case !scans[i].Waiting, voided.changed[s.room.name], s.hasUsefulNews(now):
+		case !scans[i].Waiting, voided.changed[s.conv.name], s.hasUsefulNews(now):
 			g.readSoon(s)
 		default:
 			if s.overdue(now) && !voided.more {

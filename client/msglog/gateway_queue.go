@@ -64,12 +64,12 @@ func (q *readQueue) take() *read {
 	for len(q.subs) > 0 {
 		s := q.subs[0]
 		if s.behind() {
-			f := Follower{s.room.name, s.cursor, s.room.issued, s.room.reported}
+			f := Follower{s.conv.name, s.cursor, s.conv.issued, s.conv.reported}
 			if s.suspect && len(r.subs) == 0 {
 				r.rowsMax = 1
 			}
 			if at := (position{f.Conversation, f.Cursor}); !taken[at] {
-				full := len(taken) == batchRoomsMax || r.rows+r.rowsOf(f) > rowsThatFit
+				full := len(taken) == batchConversationsMax || r.rows+r.rowsOf(f) > rowsThatFit
 				if len(r.subs) > 0 && (full || s.suspect || r.subs[0].suspect) {
 					break
 				}

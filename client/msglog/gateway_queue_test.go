@@ -17,7 +17,7 @@ func manualGateway() *Gateway {
 // join adds devices at the cursor 0, each in a conversation of its own.
 func (g *Gateway) join(devices int, issued int64) (subs []*Subscription) {
 	for i := range devices {
-		s := &Subscription{gateway: g, room: &room{name: strconv.Itoa(i), issued: issued, reported: time.Now()}}
+		s := &Subscription{gateway: g, conv: &conv{name: strconv.Itoa(i), issued: issued, reported: time.Now()}}
 		g.readSoon(s)
 		subs = append(subs, s)
 	}
@@ -26,14 +26,14 @@ func (g *Gateway) join(devices int, issued int64) (subs []*Subscription) {
 
 func (g *Gateway) reportNext(subs ...*Subscription) {
 	for _, s := range subs {
-		s.room.issued++
+		s.conv.issued++
 		g.readSoon(s)
 	}
 }
 
 func TestBusyConversationKeepsItsPlaceAndWaitsForNoBacklog(t *testing.T) {
 	g := manualGateway()
-	returning, online := g.join(1000, 100), g.join(2*batchRoomsMax, 0)
+	returning, online := g.join(1000, 100), g.join(2*batchConversationsMax, 0)
 	g.reportNext(online...)
 	for range 2 { // in a batch, and then in the queue
 		g.reportNext(online[7], returning[7])
@@ -43,7 +43,7 @@ func TestBusyConversationKeepsItsPlaceAndWaitsForNoBacklog(t *testing.T) {
 		t.Fatalf("the queues have %d and %d subscriptions, or another order", len(g.live.subs), len(g.backlog.subs))
 	}
 	live, backlog := g.live.take(), g.backlog.take()
-	if len(live.subs) != batchRoomsMax || len(backlog.subs) != readRowsMax/followRows {
+	if len(live.subs) != batchConversationsMax || len(backlog.subs) != readRowsMax/followRows {
 		t.Errorf("the reads have %d and %d conversations", len(live.subs), len(backlog.subs))
 	}
 }
@@ -51,10 +51,10 @@ func TestBusyConversationKeepsItsPlaceAndWaitsForNoBacklog(t *testing.T) {
 func TestOnlyAQuietConversationThatLeapsAheadJoinsTheBacklog(t *testing.T) {
 	g := manualGateway()
 	subs := g.join(2, 0)
-	subs[0].room.reported, subs[1].room.reported = time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+	subs[0].conv.reported, subs[1].conv.reported = time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
 	for _, s := range subs {
-		g.rooms, s.room.subs = map[string]*room{s.room.name: s.room}, map[*Subscription]struct{}{s: {}}
-		g.report([]client.Reading{{Key: client.In("conv", s.room.name), Current: 1000}})
+		g.convs, s.conv.subs = map[string]*conv{s.conv.name: s.conv}, map[*Subscription]struct{}{s: {}}
+		g.report([]client.Reading{{Key: client.In("conv", s.conv.name), Current: 1000}})
 	}
 	if !slices.Equal(g.backlog.subs, subs[:1]) || !subs[1].live {
 		t.Errorf("the backlog has %d conversations", len(g.backlog.subs))

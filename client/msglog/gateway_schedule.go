@@ -21,32 +21,32 @@ import (
 // slot of their own, so lock timeouts and long gaps delay only subscriptions that are already waiting.
 
 const (
-	// batchRoomsMax limits the conversations of one query, apart from those of unlimited batches.
-	batchRoomsMax = 2000
+	// batchConversationsMax limits the conversations of one query, apart from those of unlimited batches.
+	batchConversationsMax = 2000
 	// A number is reported before its message is stored, and storing takes longer for more inboxes. A
-	// batch therefore pauses for at least pauseMin, plus pausePerRoom for each of its conversations.
-	pauseMin     = 2 * time.Millisecond
-	pausePerRoom = 40 * time.Microsecond
-	pauseMax     = time.Second
+	// batch therefore pauses for at least pauseMin, plus pausePerConversation for each of its conversations.
+	pauseMin             = 2 * time.Millisecond
+	pausePerConversation = 40 * time.Microsecond
+	pauseMax             = time.Second
 )
 
 // batch is subscriptions that will be read together.
 type batch struct {
 	// subs includes some that have moved on. Subscription.batch tells.
 	subs    []*Subscription
-	rooms   map[*room]struct{}
+	convs   map[*conv]struct{}
 	due     time.Time
 	voiding bool
 	// first is set if the batch is or was the fresh one.
 	first bool
-	// unlimited is set if the batch does not count towards batchRoomsMax.
+	// unlimited is set if the batch does not count towards batchConversationsMax.
 	unlimited bool
 	// newest is the latest Subscription.since of its members.
 	newest time.Time
 }
 
 func (g *Gateway) newBatch(due time.Time, voiding bool) *batch {
-	b := &batch{rooms: map[*room]struct{}{}, due: due, voiding: voiding}
+	b := &batch{convs: map[*conv]struct{}{}, due: due, voiding: voiding}
 	g.batches = append(g.batches, b)
 	notify.Ring(g.changed)
 	return b
@@ -54,21 +54,23 @@ func (g *Gateway) newBatch(due time.Time, voiding bool) *batch {
 
 func (b *batch) add(s *Subscription) {
 	s.batch, b.subs = b, append(b.subs, s)
-	b.rooms[s.room] = struct{}{}
+	b.convs[s.conv] = struct{}{}
 	if s.since.After(b.newest) {
 		b.newest = s.since
 	}
 }
 
-// size is what the batch counts towards batchRoomsMax.
+// size is what the batch counts towards batchConversationsMax.
 func (b *batch) size() int {
 	if b.unlimited {
 		return 0
 	}
-	return len(b.rooms)
+	return len(b.convs)
 }
 
-func shortestPause(rooms int) time.Duration { return pauseMin + time.Duration(rooms)*pausePerRoom }
+func shortestPause(convs int) time.Duration {
+	return pauseMin + time.Duration(convs)*pausePerConversation
+}
 
 // readSoon schedules a subscription, if it has something to read. The caller holds g.mu.
 func (g *Gateway) readSoon(s *Subscription) {
@@ -76,7 +78,7 @@ func (g *Gateway) readSoon(s *Subscription) {
 	case s.reading:
 		s.again = true
 	case !s.behind():
-		s.live = s.live || (!s.room.reported.IsZero() && s.cursor >= s.room.issued)
+		s.live = s.live || (!s.conv.reported.IsZero() && s.cursor >= s.conv.issued)
 	case s.queued, s.batch != nil && (s.batch.first || s.suspect):
 		// It keeps its place.
 	case s.batch != nil && s.batch.voiding && s.blocked():
@@ -86,13 +88,13 @@ func (g *Gateway) readSoon(s *Subscription) {
 		g.enqueue(s)
 		notify.Ring(g.changed)
 	default:
-		if g.fresh == nil || g.fresh.size() == batchRoomsMax {
+		if g.fresh == nil || g.fresh.size() == batchConversationsMax {
 			g.fresh, g.freshSince = g.newBatch(time.Time{}, false), time.Now()
 			g.fresh.first = true
 		}
 		s.since = g.freshSince
 		g.fresh.add(s)
-		g.fresh.due = g.freshSince.Add(shortestPause(len(g.fresh.rooms)))
+		g.fresh.due = g.freshSince.Add(shortestPause(len(g.fresh.convs)))
 	}
 }
 
@@ -200,16 +202,16 @@ func (g *Gateway) startVoidingTurn(now time.Time) {
 // takeDue removes the due batches of one kind. Batches that are not yet due come along, as long as they
 // at most triple the size. The rest of a fan-out thus shares the queries of its next part.
 func (g *Gateway) takeDue(voiding bool, now time.Time) (subs []*Subscription) {
-	rooms, dueRooms := 0, 0
+	convs, dueConvs := 0, 0
 	g.batches = slices.DeleteFunc(g.batches, func(b *batch) bool {
-		due, total := !b.due.After(now), rooms+b.size()
-		comesAlong := !voiding && b != g.fresh && total <= 3*dueRooms
-		if b.voiding != voiding || (!due && !comesAlong) || total > batchRoomsMax {
+		due, total := !b.due.After(now), convs+b.size()
+		comesAlong := !voiding && b != g.fresh && total <= 3*dueConvs
+		if b.voiding != voiding || (!due && !comesAlong) || total > batchConversationsMax {
 			return false
 		}
-		rooms = total
+		convs = total
 		if due {
-			dueRooms = total
+			dueConvs = total
 		}
 		if b == g.fresh {
 			g.fresh = nil
@@ -228,9 +230,9 @@ func (g *Gateway) takeDue(voiding bool, now time.Time) (subs []*Subscription) {
 // postpone puts waiting subscriptions into the batches of their next turns. A backlog has more vacancies than
 // one turn can void. Its batches are limited, because each of its many turns would otherwise check them all.
 func (g *Gateway) postpone(waiting []*Subscription, backlog bool, now time.Time) {
-	rooms := map[*room]struct{}{}
+	convs := map[*conv]struct{}{}
 	for _, s := range waiting {
-		rooms[s.room] = struct{}{}
+		convs[s.conv] = struct{}{}
 	}
 	type turn struct {
 		due     time.Time
@@ -239,9 +241,9 @@ func (g *Gateway) postpone(waiting []*Subscription, backlog bool, now time.Time)
 	batches := map[turn]*batch{}
 	for _, s := range waiting {
 		var t turn
-		t.due, t.voiding = g.nextTurn(s, shortestPause(len(rooms)), now)
+		t.due, t.voiding = g.nextTurn(s, shortestPause(len(convs)), now)
 		b := batches[t]
-		if b == nil || b.size() == batchRoomsMax {
+		if b == nil || b.size() == batchConversationsMax {
 			b = g.newBatch(t.due, t.voiding)
 			b.unlimited = t.voiding && !backlog
 			batches[t] = b

@@ -61,7 +61,7 @@ func TestOnlySubscriptionsBehindHungWritersShareAnUnlimitedBatch(t *testing.T) {
 		g := &Gateway{started: now, changed: make(chan struct{}, 1)}
 		var waiting []*Subscription
 		for range 5000 {
-			waiting = append(waiting, &Subscription{room: &room{}, since: now.Add(-pauseMax), vacancies: c.vacancies})
+			waiting = append(waiting, &Subscription{conv: &conv{}, since: now.Add(-pauseMax), vacancies: c.vacancies})
 		}
 		g.postpone(waiting, c.backlog, now)
 		var sizes []int

@@ -161,11 +161,11 @@ func (f *conn) awaitDrainLocked(ctx context.Context) error {
 	if f.drained == nil {
 		f.drained = make(chan struct{})
 	}
-	room := f.drained
+	drained := f.drained
 	f.mu.Unlock()
 	defer f.mu.Lock()
 	select {
-	case <-room:
+	case <-drained:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -182,12 +182,12 @@ func (a *API) readList(x *exchange, v any) error {
 		return readJSON(r, v)
 	}
 	x.Waits(slowlog.Queue)
-	room, err := a.cfg.Pipeline.Admission().Uploads.Wait(r.Context(), x.Work(1))
+	admitted, err := a.cfg.Pipeline.Admission().Uploads.Wait(r.Context(), x.Work(1))
 	x.Waits(slowlog.Other)
 	if err != nil {
 		return status.ErrOverloaded
 	}
-	defer room.Leave()
+	defer admitted.Leave()
 	return readLong(r, v, listMax)
 }
 

@@ -37,12 +37,12 @@ func reserve(f *os.File, off, n int64) error {
 // for huge pages.
 func mapFile(fd int, n int64) (mem []byte, unmap func() error, err error) {
 	whole := uintptr(n) + hugePageBytes
-	room, err := unix.MmapPtr(-1, 0, nil, whole, unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_NORESERVE)
+	mapping, err := unix.MmapPtr(-1, 0, nil, whole, unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_NORESERVE)
 	if err != nil {
 		return nil, nil, err
 	}
-	unmap = func() error { return unix.MunmapPtr(room, whole) }
-	at := unsafe.Add(room, -uintptr(room)&(hugePageBytes-1))
+	unmap = func() error { return unix.MunmapPtr(mapping, whole) }
+	at := unsafe.Add(mapping, -uintptr(mapping)&(hugePageBytes-1))
 	if _, err := unix.MmapPtr(fd, 0, at, uintptr(n), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_FIXED); err != nil {
 		if uerr := unmap(); uerr != nil {
 			return nil, nil, fmt.Errorf("%w, and: %w", err, uerr)
