@@ -13,7 +13,7 @@ import (
 
 const (
 	// idlePeriod is long enough to expire any request ID that it counts against.
-	idlePeriod = requestlog.Window + time.Minute
+	idlePeriod = requestlog.RetentionMax + time.Minute
 	// manyIDs fill several chunks, of which the newest is never dropped.
 	manyIDs = 3 * requestlog.ChunkEntries
 )
@@ -96,7 +96,7 @@ func TestRequestIDsSurviveMigrationToAnIdleSet(t *testing.T) {
 				w.await(w.move("s1", "s2", uids(0, 999)), time.Minute, "done")
 				a2.requireOutcomes(t, ops, outcomes{replayed: len(ops)})
 
-				time.Sleep(requestlog.Window - time.Minute)
+				time.Sleep(requestlog.RetentionMax - time.Minute)
 				a2.requireOutcomes(t, ops, outcomes{replayed: len(ops)})
 				time.Sleep(2 * time.Minute)
 				a2.requireOutcomes(t, ops[:1], outcomes{issued: 1})
@@ -155,7 +155,7 @@ func TestRequestIDsLastTheirWindowAcrossRestartsAndElections(t *testing.T) {
 		ops := ownIDs(1, manyIDs)
 		a.requireOutcomes(t, ops, outcomes{issued: len(ops)})
 		for range 3 {
-			time.Sleep(requestlog.Window/3 - 10*time.Second)
+			time.Sleep(requestlog.RetentionMax/3 - 10*time.Second)
 			a.requireOutcomes(t, ops, outcomes{replayed: len(ops)})
 			id := g.leader().cfg.ID
 			g.kill(id)

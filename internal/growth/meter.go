@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// window is the period over which rates are averaged. To limit memory, a period ends early once
-	// windowKeys different keys have grown in it.
-	window     = 10 * time.Second
-	windowKeys = 1 << 16
+	// period is the time over which rates are averaged. To limit memory, a period ends early once
+	// periodKeys different keys have grown in it.
+	period     = 10 * time.Second
+	periodKeys = 1 << 16
 	// The recorded peak rate halves every peakHalfLife. The decay is slow enough that the restore
 	// margin still covers a peak from a week ago.
 	peakHalfLife = 3 * 24 * time.Hour
@@ -40,7 +40,7 @@ func (r Reading) PeakAt(now time.Time) uint64 {
 }
 
 // Meter estimates the growth of the fastest-growing counter, and never underestimates it. To save
-// memory, it keeps only the sum of the largest increase in each time window. The zero value is
+// memory, it keeps only the sum of the largest increase in each period. The zero value is
 // ready for concurrent use.
 type Meter struct {
 	mu      sync.Mutex
@@ -49,11 +49,11 @@ type Meter struct {
 	// keys is indexed by a hash of the key. A collision is safe: it only overstates growth.
 	keys map[uint64]grown
 	most grown
-	// mostCreated is the highest first value of a new key in this window, since the last Cut.
+	// mostCreated is the highest first value of a new key in this period, since the last Cut.
 	mostCreated uint64
 }
 
-// grown is a key's growth in the current time window. The first field counts every increase since
+// grown is a key's growth in the current period. The first field counts every increase since
 // the last call to Meter.Cut. The second counts only increases caused by allocations.
 type grown struct{ all, allocated uint64 }
 
@@ -62,7 +62,7 @@ type grown struct{ all, allocated uint64 }
 func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.rotateWindow(now)
+	m.rotatePeriod(now)
 	hash := key.Hi*0x9e3779b97f4a7c15 ^ key.Lo ^ uint64(key.Space)<<48
 	g := m.keys[hash]
 	if g.all = min(g.all+by, Unbounded); g.all > m.most.all {
@@ -74,7 +74,7 @@ func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 	}
 	if g.allocated > m.most.allocated {
 		m.most.allocated = g.allocated
-		m.notePeak(now, window)
+		m.notePeak(now, period)
 	}
 	m.keys[hash] = g
 }
@@ -85,21 +85,21 @@ func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 func (m *Meter) AddCreated(now time.Time, by uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.rotateWindow(now)
+	m.rotatePeriod(now)
 	if by = min(by, Unbounded); by > m.mostCreated {
 		m.reading.Total += by - m.mostCreated
 		m.mostCreated = by
 	}
 }
 
-// rotateWindow starts a new time window if the current one is over or full.
-func (m *Meter) rotateWindow(now time.Time) {
+// rotatePeriod starts a new period if the current one is over or full.
+func (m *Meter) rotatePeriod(now time.Time) {
 	elapsed := now.Sub(m.began).Abs()
-	if m.keys != nil && elapsed < window && len(m.keys) < windowKeys {
+	if m.keys != nil && elapsed < period && len(m.keys) < periodKeys {
 		return
 	}
-	m.notePeak(now, max(elapsed, window/100))
-	if len(m.keys) < windowKeys { // a full map is reused, because the next window probably fills too
+	m.notePeak(now, max(elapsed, period/100))
+	if len(m.keys) < periodKeys { // a full map is reused, because the next period probably fills too
 		m.keys = make(map[uint64]grown, len(m.keys))
 	}
 	clear(m.keys)

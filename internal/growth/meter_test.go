@@ -43,7 +43,7 @@ func TestMeterNeverUnderestimatesCounterGrowth(t *testing.T) {
 
 func TestCreatingManyKeysCountsAsTheHighestFirstValue(t *testing.T) {
 	var m Meter
-	for i := range uint64(3 * windowKeys) {
+	for i := range uint64(3 * periodKeys) {
 		m.AddCreated(start, i%1000)
 	}
 	if got := m.Read(); got != (Reading{Total: 999}) {

@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	// A sender is busy once it has sent more than paceChanges changes within paceWindow.
-	paceWindow  = 100 * time.Millisecond
+	// A sender is busy once it has sent more than paceChanges changes within pacePeriod.
+	pacePeriod  = 100 * time.Millisecond
 	paceChanges = 400
 	// A message counts for at most messageChangesMax changes, so that one fan-out does not make it busy.
 	messageChangesMax = 8
@@ -19,7 +19,7 @@ const (
 // The zero value is ready, and is safe for concurrent use.
 type Pace struct {
 	mu                    sync.Mutex
-	windowEnds, busyUntil time.Time
+	periodEnds, busyUntil time.Time
 	changes               int
 }
 
@@ -28,8 +28,8 @@ func (p *Pace) Count(changes int) (busy bool) {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now.After(p.windowEnds) {
-		p.windowEnds, p.changes = now.Add(paceWindow), 0
+	if now.After(p.periodEnds) {
+		p.periodEnds, p.changes = now.Add(pacePeriod), 0
 	}
 	p.changes += min(changes, messageChangesMax)
 	if p.changes > paceChanges {

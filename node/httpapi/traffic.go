@@ -51,7 +51,7 @@ func (a *API) recentTraffic(w http.ResponseWriter, r *http.Request) error {
 // gatherTraffic asks the AllocSvrs directly, so it works without a quorum.
 func (a *API) gatherTraffic(ctx context.Context, routes *router.Table) *trafficReply {
 	now := time.Now()
-	reply := &trafficReply{TimeMS: now.UnixMilli(), WindowMS: traffic.Window.Milliseconds(), Missing: []string{}}
+	reply := &trafficReply{TimeMS: now.UnixMilli(), WindowMS: traffic.Retention.Milliseconds(), Missing: []string{}}
 	nodes := a.findAllocSvrs(ctx, routes)
 	for _, set := range nodes.UnknownSets {
 		reply.Missing = append(reply.Missing, "Set "+set)

@@ -87,7 +87,7 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 			set.ExactSpaces = append(set.ExactSpaces, sp.Name)
 		}
 	}
-	if kept := m.Requests.Retention(time.Now()); kept < requestlog.Window {
+	if kept := m.Requests.Retention(time.Now()); kept < requestlog.RetentionMax {
 		set.ShortRequestWindowMs = uint64(kept.Milliseconds())
 	}
 	set.Allocs = o.leader.Allocs(&m)

@@ -8,10 +8,10 @@ import (
 
 const (
 	// holdOffFirst is how long a node gets no sections after its lease expires for the second time
-	// within flapWindow. The time doubles with each further expiry, up to holdOffMax.
+	// within flapPeriod. The time doubles with each further expiry, up to holdOffMax.
 	holdOffFirst = 10 * time.Second
 	holdOffMax   = 5 * time.Minute
-	flapWindow   = 10 * time.Minute
+	flapPeriod   = 10 * time.Minute
 	// flapNodesMax limits the number of tracked nodes. The node that failed least recently is
 	// evicted first.
 	flapNodesMax = 1024
@@ -33,7 +33,7 @@ func (f *Flaps) Lost(node string, now time.Duration) {
 		f.nodes = map[string]flap{}
 	}
 	n, known := f.nodes[node]
-	if known && now-n.last > flapWindow {
+	if known && now-n.last > flapPeriod {
 		n.losses = 0
 	}
 	if !known && len(f.nodes) >= flapNodesMax {

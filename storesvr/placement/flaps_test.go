@@ -69,8 +69,8 @@ func TestRepeatedlyFailingNodeIsAvoidedWithGrowingBackoff(t *testing.T) {
 	if !f.HoldOff("a", 2*time.Hour+holdOffMax-1) || f.HoldOff("a", 2*time.Hour+holdOffMax) {
 		t.Error("held off for another time than the longest one")
 	}
-	f.Lost("a", 2*time.Hour+flapWindow+1)
-	if f.HoldOff("a", 2*time.Hour+flapWindow+1) {
+	f.Lost("a", 2*time.Hour+flapPeriod+1)
+	if f.HoldOff("a", 2*time.Hour+flapPeriod+1) {
 		t.Error("old losses are not forgotten")
 	}
 	for i := range 2 * flapNodesMax {

@@ -24,11 +24,11 @@ type Point struct {
 	StoreWrites float64 `json:"store_writes_per_second"`
 }
 
-// Merge sums all nodes' samples into one point per interval, oldest first, going back by Window.
+// Merge sums all nodes' samples into one point per interval, oldest first, going back by Retention.
 func Merge(samples []*seqpb.TrafficSample, now time.Time) []Point {
 	sums := map[int64]counts{}
 	for _, s := range samples {
-		if age := now.Sub(time.UnixMilli(s.EndMs)); age < settleTime || age > Window {
+		if age := now.Sub(time.UnixMilli(s.EndMs)); age < settleTime || age > Retention {
 			continue
 		}
 		c := sums[s.EndMs]

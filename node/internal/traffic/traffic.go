@@ -17,8 +17,8 @@ import (
 const (
 	// Interval is the length of a sample. Samples end on multiples of it, so those of different nodes line up.
 	Interval = 5 * time.Second
-	// Window is how long samples are kept.
-	Window = 5 * time.Minute
+	// Retention is how long samples are kept.
+	Retention = 5 * time.Minute
 )
 
 // Work counts the numbers that a node has issued, and the operations that the stores have committed for it.
@@ -89,7 +89,7 @@ func (r *Recorder) add(end time.Time, now counts) {
 	for i, n := range now.latency {
 		s.Latency = append(s.Latency, n-r.last.latency[i])
 	}
-	if r.last, r.samples = now, append(r.samples, s); len(r.samples) > int(Window/Interval) {
+	if r.last, r.samples = now, append(r.samples, s); len(r.samples) > int(Retention/Interval) {
 		r.samples = r.samples[1:]
 	}
 }

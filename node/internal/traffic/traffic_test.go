@@ -30,7 +30,7 @@ func TestMergeSumsSamplesOfAllNodes(t *testing.T) {
 		a := record("frames", 0)
 		time.Sleep(time.Second)
 		b := record("http", 9) // the latency bucket from 5 to 10 ms
-		time.Sleep(2 * Window)
+		time.Sleep(2 * Retention)
 		points := Merge(append(a.Samples(), b.Samples()...), time.Now())
 		if len(points) != 60 || len(a.Samples()) != 60 {
 			t.Fatalf("%d points from %d samples", len(points), len(a.Samples()))

@@ -2,7 +2,7 @@
 // spaces, so that a retry gets the same numbers.
 //
 // A Log is replicated state: the same calls in the same order give the same Log on every replica.
-// Entries are appended in chunks, and the oldest chunk is dropped when it is older than Window or
+// Entries are appended in chunks, and the oldest chunk is dropped when it is older than RetentionMax or
 // when the Log is over its capacity. Written entries never change, so a Clone is cheap, and a flush
 // writes only the chunks that are new.
 //
@@ -31,8 +31,8 @@ import (
 )
 
 const (
-	// Window is how long entries are kept, unless the log reaches its capacity first.
-	Window = 20 * time.Minute
+	// RetentionMax is how long entries are kept, unless the log reaches its capacity first.
+	RetentionMax = 20 * time.Minute
 	// ChunkEntries is the number of log entries per chunk. Only the newest chunk may have fewer.
 	ChunkEntries = 1024
 	// tickMax limits how far the log's clock advances in one step, so that a jump of the system
@@ -162,7 +162,7 @@ func (l *Log) Tick(nowMS int64, capacity uint64) {
 func (l *Log) trim() (dropped []Chunk) {
 	for len(l.Chunks) > 1 {
 		oldest := l.Chunks[0]
-		if expired := l.AgeMS-oldest.AgeMS > Window.Milliseconds(); !expired {
+		if expired := l.AgeMS-oldest.AgeMS > RetentionMax.Milliseconds(); !expired {
 			if l.Capacity == 0 || uint64(l.Len()-ChunkEntries) < l.Capacity {
 				break
 			}
@@ -181,18 +181,18 @@ func (l *Log) CompleteSinceMS() int64 { return l.corrected(l.SinceMS) }
 // corrected returns the time of a dropped entry. If that is far in the future, the clock has been set
 // back since. The entry is then dated by the age of the oldest chunk, which is newer.
 func (l *Log) corrected(droppedMS int64) int64 {
-	if droppedMS <= l.NowMS+Window.Milliseconds() || len(l.Chunks) == 0 {
+	if droppedMS <= l.NowMS+RetentionMax.Milliseconds() || len(l.Chunks) == 0 {
 		return droppedMS
 	}
 	return l.NowMS - (l.AgeMS - l.Chunks[0].AgeMS) + 1
 }
 
-// Retention returns how long entries are currently kept: Window, or less after an eviction.
+// Retention returns how long entries are currently kept: RetentionMax, or less after an eviction.
 func (l *Log) Retention(now time.Time) time.Duration {
 	if l.EvictedMS == 0 {
-		return Window
+		return RetentionMax
 	}
-	return min(max(now.Sub(time.UnixMilli(l.corrected(l.EvictedMS))), time.Millisecond), Window)
+	return min(max(now.Sub(time.UnixMilli(l.corrected(l.EvictedMS))), time.Millisecond), RetentionMax)
 }
 
 // Find returns the entry of a request, or nil.

@@ -78,14 +78,14 @@ func TestClockJumpsDoNotExpireEntriesEarly(t *testing.T) {
 	fill(&l, ChunkEntries+1)
 	l.Tick(l.NowMS+24*time.Hour.Milliseconds(), 0)
 	l.Tick(1000, 0)
-	for range (Window - tickMax) / time.Second {
+	for range (RetentionMax - tickMax) / time.Second {
 		l.Tick(l.NowMS+1000, 0)
 	}
 	if l.Start() != 0 || l.SinceMS != 0 {
 		t.Fatalf("dropped early: %+v", l.Header)
 	}
 	l.Tick(l.NowMS+1, 0)
-	if l.Start() != ChunkEntries || l.SinceMS != 1001 || l.Retention(time.Now()) != Window {
+	if l.Start() != ChunkEntries || l.SinceMS != 1001 || l.Retention(time.Now()) != RetentionMax {
 		t.Fatalf("after the window: %+v", l.Header)
 	}
 }
