@@ -10,7 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/seqsvr/seqsvr/internal/budget"
+	"github.com/seqsvr/seqsvr/internal/storemem"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -70,12 +70,12 @@ func TestChartFitsTheStoresMemoryToThePod(t *testing.T) {
 	testenv.Slow(t)
 	needChart(t)
 	for values, want := range map[string]int{
-		"":                               budget.ForMachine(3<<30, 1024),
-		"resources.limits.memory=2Gi":    budget.ForMachine(2<<30, 1024),
-		"resources.limits.memory=64Gi":   budget.MaxMB,
+		"":                               storemem.ForMachine(3<<30, 1024),
+		"resources.limits.memory=2Gi":    storemem.ForMachine(2<<30, 1024),
+		"resources.limits.memory=64Gi":   storemem.MaxMB,
 		"resources.limits.memory=1280Mi": 256,
-		"resources.limits=null,resources.requests.memory=6Gi":   budget.ForMachine(6<<30, 1024),
-		"resources.limits=null,resources.requests.memory=512Mi": budget.DefaultMB,
+		"resources.limits=null,resources.requests.memory=6Gi":   storemem.ForMachine(6<<30, 1024),
+		"resources.limits=null,resources.requests.memory=512Mi": storemem.DefaultMB,
 		"config.store_memory_mb=700":                            700,
 		"resources=null":                                        0,
 	} {

@@ -249,14 +249,14 @@ const resumeEntries = 100_000
 // Runs after a process restart, and indexes up to resumeEntries of the existing records.
 func (t *Window) resumed(sections uint32) {
 	t.count = sections
-	budget := resumeEntries
+	entriesLeft := resumeEntries
 	for no := range terms.Section(sections) {
 		pages, _ := t.records.Pages(no)
 		if len(pages) == 0 {
 			continue
 		}
 		s := t.section(no)
-		if budget -= len(pages) * pageEntries; budget < 0 {
+		if entriesLeft -= len(pages) * pageEntries; entriesLeft < 0 {
 			continue
 		}
 		s.mu.Lock()

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
 	"github.com/seqsvr/seqsvr/cmd/internal/tiers"
-	"github.com/seqsvr/seqsvr/internal/budget"
+	"github.com/seqsvr/seqsvr/internal/storemem"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
 )
@@ -36,7 +36,7 @@ func start(c *config.StoreSvr, log *zap.Logger) (*daemon.Running, error) {
 	if err != nil {
 		return nil, err
 	}
-	budget.LimitRuntime(c.StoreMemoryMB)
+	storemem.LimitRuntime(c.StoreMemoryMB)
 	cfg := tiers.Store(c, own, log, lns[0], lns[1])
 	if err := tiers.CheckEarlierData(&cfg); err != nil {
 		return nil, err

@@ -23,9 +23,9 @@ import (
 const (
 	// DefaultMaxMessageBytes bounds one message, also after decompression.
 	DefaultMaxMessageBytes = 4 << 20
-	// budgetMessages limits the total memory for messages being received, as a multiple of the
+	// receivingMessagesMax limits the total memory for messages being received, as a multiple of the
 	// maximum message size.
-	budgetMessages = 64
+	receivingMessagesMax = 64
 	// Messages of up to smallMessageBytes do not count toward the shared memory limit.
 	smallMessageBytes   = 64 << 10
 	maxStreamsPerConn   = 1024
@@ -50,7 +50,7 @@ func (l *limits) reserve(n int) bool {
 	if n <= smallMessageBytes {
 		return true
 	}
-	if l.receiving.Add(int64(n)) > int64(budgetMessages)*int64(l.maxMessage) {
+	if l.receiving.Add(int64(n)) > int64(receivingMessagesMax)*int64(l.maxMessage) {
 		l.receiving.Add(-int64(n))
 		return false
 	}

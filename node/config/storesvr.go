@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/internal/bucket"
-	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/spaceconf"
+	"github.com/seqsvr/seqsvr/internal/storemem"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr"
@@ -135,8 +135,8 @@ func (c *StoreSvr) Check(k *Keys) error {
 	if c.StoreMemoryMB == 0 {
 		c.StoreMemoryMB = defaultStoreMemory(k, 0)
 	}
-	if mb := c.StoreMemoryMB; mb < budget.MinMB || mb > budget.MaxMB {
-		add(k.Problem("store-memory-mb", "%d is outside [%d, %d]", mb, budget.MinMB, budget.MaxMB))
+	if mb := c.StoreMemoryMB; mb < storemem.MinMB || mb > storemem.MaxMB {
+		add(k.Problem("store-memory-mb", "%d is outside [%d, %d]", mb, storemem.MinMB, storemem.MaxMB))
 	}
 	if c.SnapshotThreshold < 1 {
 		add(k.Problem("snapshot-threshold", "must be at least 1"))

@@ -15,7 +15,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/seqsvr/seqsvr/internal/budget"
+	"github.com/seqsvr/seqsvr/internal/storemem"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/internal/newer"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -36,7 +36,7 @@ type Options struct {
 	Failed func(error)
 }
 
-var defaultHardKeys = budget.DirtyKeys(budget.DefaultMB)
+var defaultHardKeys = storemem.DirtyKeys(storemem.DefaultMB)
 
 // Store implements state.Keys on state.db. Only the apply goroutine may call Put, PutGaps, Delete,
 // Commit, Snapshot and Restore. Any goroutine may call Get, Gaps and Cut. On an I/O error or

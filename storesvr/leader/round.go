@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/clock"
+	"github.com/seqsvr/seqsvr/internal/storemem"
 	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -50,8 +50,8 @@ func (l *Leader) newRound() (state.Round, error) {
 		}
 		if st.ClusterVersion() >= state.AgeVersion {
 			round.AgeMS = t.age.read(&st.Requests, l.cfg.Clock.Now())
-			young := st.Generated.LenSince(round.AgeMS - budget.GeneratedKept.Milliseconds())
-			round.GeneratedMax = budget.GeneratedIDs(round.RequestsMax, uint64(st.Requests.Len()), uint64(young))
+			young := st.Generated.LenSince(round.AgeMS - storemem.GeneratedKept.Milliseconds())
+			round.GeneratedMax = storemem.GeneratedIDs(round.RequestsMax, uint64(st.Requests.Len()), uint64(young))
 		}
 	})
 	return round, err

@@ -21,7 +21,7 @@ func (p *plan) balance() {
 		return
 	}
 	stuck, giver, others := map[terms.SessionID]bool{}, p.giver(), false
-	for p.budget > 0 {
+	for p.movesLeft > 0 {
 		from, to := p.most(stuck), p.least()
 		gap := p.load[from] - p.load[to]
 		if from == 0 || from == to || gap <= p.limits.Fine*p.mean() || others && p.load[from] <= p.mean() {
@@ -40,7 +40,7 @@ func (p *plan) balance() {
 			giver = from
 		}
 		p.move(sec, to, Balance)
-		p.budget--
+		p.movesLeft--
 	}
 }
 

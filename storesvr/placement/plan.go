@@ -195,9 +195,9 @@ type plan struct {
 	heard   bool
 	stride  int
 	planned []bool
-	// budget is how many more sections may start to move.
-	budget int
-	moves  []Move
+	// movesLeft is how many more sections may start to move.
+	movesLeft int
+	moves     []Move
 }
 
 func newPlan(in *Input) *plan {
@@ -215,7 +215,7 @@ func newPlan(in *Input) *plan {
 		p.byID[in.Sessions[i].ID] = &in.Sessions[i]
 	}
 	p.candidates, p.heard = p.best()
-	p.budget = p.limits.MovingMax
+	p.movesLeft = p.limits.MovingMax
 	for i := range in.Sections {
 		s := &in.Sections[i]
 		if s.Owner == 0 {
@@ -223,7 +223,7 @@ func newPlan(in *Input) *plan {
 		}
 		heir := s.Owner
 		if s.Moving {
-			p.budget--
+			p.movesLeft--
 			heir = s.To
 		}
 		p.give(heir, s, 1)
@@ -349,11 +349,11 @@ func (p *plan) empty() {
 			return owner != nil && !owner.eligible() && owner.Leaving == leaving && !s.Moving
 		}) {
 			to := p.least()
-			if p.budget <= 0 || !p.heard && !leaving {
+			if p.movesLeft <= 0 || !p.heard && !leaving {
 				break
 			}
 			p.move(sec, to, Empty)
-			p.budget--
+			p.movesLeft--
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
-	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/storemem"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr"
@@ -28,7 +28,7 @@ func Store(c *config.StoreSvr, own *certs.Own, log *zap.Logger, rpc, http net.Li
 			Directory: c.Directory, FreezeTimeout: c.FreezeTimeout, PartKeys: c.PartKeys,
 			LeaseTTL: c.LeaseTTL, RaftTimeout: c.RaftTimeout,
 			SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, Logger: log,
-			StateFile: disk.Options{HardKeys: budget.DirtyKeys(c.StoreMemoryMB)}, RequestIDs: budget.RequestIDs(c.StoreMemoryMB),
+			StateFile: disk.Options{HardKeys: storemem.DirtyKeys(c.StoreMemoryMB)}, RequestIDs: storemem.RequestIDs(c.StoreMemoryMB),
 			Certs: own, FoundClosed: c.FoundClosed,
 			BackupDir: c.BackupDir, BackupURL: c.BackupURL, BackupEvery: c.BackupEvery, BackupKeep: c.BackupKeep,
 		},

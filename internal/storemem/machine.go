@@ -1,4 +1,4 @@
-package budget
+package storemem
 
 import (
 	"github.com/pbnjay/memory"

@@ -1,5 +1,5 @@
-// Package budget turns a StoreSvr's memory budget into limits.
-package budget
+// Package storemem turns a StoreSvr's memory budget into limits.
+package storemem
 
 import (
 	"cmp"
