@@ -151,7 +151,7 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 		if status.IsOverloaded(err) {
 			t.refused()
 		} else {
-			n.pool.routes.noteBusy(time.Now())
+			n.pool.routes.checkSeedsIfDue(time.Now())
 		}
 		n.end(t, err)
 		return
@@ -175,7 +175,7 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	}
 	n.mu.Unlock()
 	if !rep.GetCongested() {
-		n.pool.routes.noteBusy(now)
+		n.pool.routes.checkSeedsIfDue(now)
 	}
 	if err == nil {
 		err = fill(ops, rep)

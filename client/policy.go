@@ -257,7 +257,7 @@ func (k *call) wake() {
 // know the request ID yet.
 func (k *call) reroute(t *router.Table) {
 	if t.Map.Version != k.seen.Map.Version {
-		k.release()
+		k.flushBacklogs()
 	}
 	k.seen = t
 	rest := k.delayed[:0]
@@ -303,7 +303,7 @@ func (k *call) abandon(why error) {
 			k.fail(o, why)
 		}
 	}
-	k.release()
+	k.flushBacklogs()
 	k.unparkAll()
 	for _, o := range append(k.ready, k.delayed...) {
 		k.fail(o, why)
@@ -311,7 +311,7 @@ func (k *call) abandon(why error) {
 	k.ready, k.delayed = k.ready[:0], k.delayed[:0]
 }
 
-func (k *call) release() {
+func (k *call) flushBacklogs() {
 	for i := range k.backlogs {
 		c := &k.backlogs[i]
 		k.ready = append(k.ready, c.held...)

@@ -63,9 +63,9 @@ func (t framesTransport) identify(ctx context.Context, addr string) (id string) 
 	return id
 }
 
-// noteBusy starts a check of the seeds if a check is due. It is called only when the client works for a call, so an
+// checkSeedsIfDue starts a check of the seeds if a check is due. It is called only when the client works for a call, so an
 // idle client sends nothing.
-func (r *routes) noteBusy(now time.Time) {
+func (r *routes) checkSeedsIfDue(now time.Time) {
 	s, at := &r.seeds, monotonic.UnixNano(now)
 	due := s.due.Load()
 	if at < due || !s.due.CompareAndSwap(due, at+int64(seedCheckEvery)) {

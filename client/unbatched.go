@@ -67,7 +67,7 @@ func (c *Client) runUnbatched(ctx context.Context, trace *callTrace, m method, o
 func (u *unbatched) start(k *call, n *node, ops []*op) {
 	groups := map[requestGroup][]*op{}
 	now := time.Now()
-	k.c.routes.noteBusy(now)
+	k.c.routes.checkSeedsIfDue(now)
 	for _, o := range ops {
 		o.claimed.Store(true)
 		o.reply, o.sentAt = reply{}, monotonic.UnixNano(now)

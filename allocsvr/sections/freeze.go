@@ -65,12 +65,12 @@ import (
 // possible without waiting for the stores.
 func (k *manager) freezeRanges(ctx context.Context) {
 	for _, f := range k.freezes.list {
-		if !f.listed || f.phase != freezeBlocked || !f.returned() {
+		if !f.listed || f.phase != freezeBlocked || !f.collectReleases() {
 			continue
 		}
 		log := k.log.With(zap.Uint64("move", uint64(f.move)), zap.Uint32("part", uint32(f.part)))
 		var items []storelink.Item
-		// If every key's release has succeeded, the call of f.returned above has advanced the phase. Otherwise the
+		// If every key's release has succeeded, the call of f.collectReleases above has advanced the phase. Otherwise the
 		// range needs a scan.
 		if f.phase == freezeBlocked {
 			if k.t.cfg.Arena.Guard().Wait(ctx) != nil {
@@ -272,10 +272,10 @@ func (f *freeze) applyScan() {
 	}
 }
 
-// returned reports whether the stores have answered every key release that the latest scan found. It is also true
-// before the first scan. If all those releases succeeded and no key was left to its section's release, returned
-// advances the phase, so that the range itself is released next.
-func (f *freeze) returned() bool {
+// collectReleases reports whether the stores have answered every key release that the latest scan found. It is also true
+// before the first scan. If all those releases succeeded and no key was left to its section's release,
+// collectReleases advances the phase, so that the range itself is released next.
+func (f *freeze) collectReleases() bool {
 	well := len(f.found.closed) > 0 && f.found.elsewhere == 0
 	for _, ev := range f.found.closed {
 		select {

@@ -33,12 +33,12 @@ func TestMigratingRangeIsReleasedOnlyAfterEveryKeyIsReleased(t *testing.T) {
 			t.Fatalf("%+v is not waited for", c.found)
 		}
 		for _, ev := range c.found.closed {
-			if f.returned() {
+			if f.collectReleases() {
 				t.Fatalf("%+v: a hand-back is not waited for", c.found)
 			}
 			close(ev.done)
 		}
-		if !f.returned() || f.phase != c.after {
+		if !f.collectReleases() || f.phase != c.after {
 			t.Fatalf("%+v: phase %d after the hand-backs, want %d", c.found, f.phase, c.after)
 		}
 	}

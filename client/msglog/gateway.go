@@ -49,7 +49,7 @@ type Gateway struct {
 	membership sync.Mutex
 	watch      *client.KeyWatch
 
-	mu    sync.Mutex // guards the fields below, and those of every room, batch and Subscription
+	mu    sync.Mutex // guards the fields below, and those of every conv, batch and Subscription
 	convs map[string]*conv
 	// batches are waiting for their query. fresh is the one that new reports join, or nil.
 	batches       []*batch
@@ -64,7 +64,7 @@ type Gateway struct {
 	complained  time.Time
 }
 
-// room is a conversation that has subscriptions.
+// conv is a conversation that has subscriptions.
 type conv struct {
 	name string
 	subs map[*Subscription]struct{}
@@ -195,7 +195,7 @@ func (s *Subscription) Remove() {
 	}
 }
 
-// forget takes a subscription out of its room, and drops the room with its last one.
+// forget takes a subscription out of its conversation, and drops the conversation if no subscription is left.
 func (g *Gateway) forget(s *Subscription) (wasLast bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -342,7 +342,7 @@ func (g *Gateway) listen() {
 	}
 }
 
-// refuse fails the subscriptions of a key that seqsvr refuses. It drops their room at once, so that the
+// refuse fails the subscriptions of a key that seqsvr refuses. It drops their conv at once, so that the
 // next Add watches the key anew.
 func (g *Gateway) refuse(f client.KeyFailure) {
 	g.membership.Lock()

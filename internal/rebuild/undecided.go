@@ -34,7 +34,7 @@ func (c Chunk) Abort(send func(set string, c state.Command) error) error {
 }
 
 // undecidedChunks returns the sealed chunks that the map p leaves with their sources. The targets of the unserved
-// chunks have provably issued none of their numbers. The targets of the maybeServed chunks may have.
+// chunks have provably issued none of their numbers. The targets of the other chunks may have.
 func undecidedChunks(survivors []*state.Meta, p sets.Published) (unserved, maybeServed []Chunk) {
 	for _, source := range survivors {
 		for _, out := range source.Out {
