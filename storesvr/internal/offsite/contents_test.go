@@ -63,9 +63,11 @@ func TestWhatAnUploaderDoesAboutAnEarlierFileOfItsName(t *testing.T) {
 			u, err := New(dir, server.URL, policy, zap.NewNop())
 			testenv.Must(t, err)
 			defer u.folder.Close()
-			for range 2 {
-				if err := u.sync(t.Context(), u.localBackups(), dataOf(own)); (err == nil) != (c.report == "") || !strings.Contains(fmt.Sprint(err), c.report) {
-					t.Errorf("the report is %v", err)
+			// In the last round, the store deletes a backup after the Uploader has listed it.
+			vanished := []string{policy.Name(now.Add(-time.Second))}
+			for round, local := range [][]string{u.localBackups(), u.localBackups(), vanished} {
+				if err := u.sync(t.Context(), local, dataOf(own)); (err == nil) != (c.report == "") || !strings.Contains(fmt.Sprint(err), c.report) {
+					t.Errorf("round %d: the report is %v", round, err)
 				}
 			}
 			if _, newest := u.Newest(); !newest.Equal(now) || slices.Contains(server.Names(), policy.Name(made)) != c.kept {

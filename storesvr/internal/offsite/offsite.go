@@ -169,9 +169,9 @@ func (u *Uploader) sync(ctx context.Context, local []string, own func() Data) er
 			continue
 		}
 		// The store deletes a local backup only after it has written a newer one. If the file has vanished, the next
-		// round uploads the newer backup.
+		// round uploads the newer backup. The bucket's problems are still reported, or Run would clear them.
 		if err := u.upload(ctx, name); errors.Is(err, fs.ErrNotExist) {
-			return nil
+			return cmp.Or(unread, u.contents.obstacle(data))
 		} else if err != nil {
 			return fmt.Errorf("upload %s: %w", name, err)
 		}
