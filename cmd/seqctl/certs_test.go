@@ -48,6 +48,9 @@ func TestGeneratedCertificatesSecureACluster(t *testing.T) {
 	if code, out, errs := ctl(server, "--timeout", "500ms", "current", "42"); code != 1 || !strings.Contains(errs, "--ca") {
 		t.Errorf("without TLS: %d %s %s", code, out, errs)
 	}
+	expectRun(t, server, "", "--timeout 2s status", 1, "pass --ca, or load the file admin/env")
+	plain := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC
+	expectRun(t, plain, "", "--timeout 2s status --ca "+at("ca.crt"), 1, "leave out --ca")
 }
 
 func TestCertsCommandsNeverOverwriteCA(t *testing.T) {

@@ -64,7 +64,7 @@ func TestErrorIdentifiesUnresponsiveOrUnreadyServer(t *testing.T) {
 		timeout               time.Duration
 	}{
 		{at, "alloc 1", "error: no seqsvr answered at " + at, time.Second},
-		{at, "status", "error: no answer from " + at + " in time", 300 * time.Millisecond},
+		{at, "status", "error: no answer from " + at + " in time: check that this is a node's client port", 300 * time.Millisecond},
 		{starting, "alloc 1", "error: the server at " + starting + " does not serve yet: this node has not received the user list", 2 * time.Second},
 		{starting, "status", "error: the server at " + starting + " does not serve yet: this node has not received the user list", 2 * time.Second},
 		{starting, "watch-keys 1", "error: the server at " + starting + " does not serve yet: this node has not received the user list", 2 * time.Second},

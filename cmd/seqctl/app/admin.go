@@ -172,10 +172,15 @@ func Explain(err error, how AdminCall) error {
 		return fmt.Errorf("%s refused %s: %s: is it a server of this version of seqsvr?", e.Addr, e.Method, e.Text)
 	case e.NotSent && strings.Contains(e.Text, "certificate"):
 		return unavailableError{error: fmt.Errorf("no server answered at %s: %s: check --server, and that --ca, --cert and --key are the cluster's current files", e.Addr, e.Text)}
+	case e.NotSent && strings.Contains(e.Text, "requires TLS"):
+		return unavailableError{error: fmt.Errorf("no server answered at %s: %s: if the cluster has TLS, pass --ca, or load the file admin/env that seqsvr init wrote", e.Addr, e.Text)}
+	case e.NotSent && strings.Contains(e.Text, "tls with"):
+		return unavailableError{error: fmt.Errorf("no server answered at %s: %s: check --server; if the cluster has no TLS, leave out --ca and unset SEQ_CA", e.Addr, e.Text)}
 	case e.NotSent:
 		return unavailableError{error: fmt.Errorf("no server answered at %s: %s: is it running, and is --server right?", e.Addr, e.Text)}
 	case errors.Is(err, context.DeadlineExceeded):
-		late := unavailableError{error: fmt.Errorf("no answer from %s in time: a majority of the stores may be down: check that they run, or try a longer --timeout", e.Addr)}
+		late := unavailableError{error: fmt.Errorf("no answer from %s in time: check that this is a node's client port (7100 by default) "+
+			"and that a majority of the stores run, or try a longer --timeout", e.Addr)}
 		if !how.Repeatable {
 			late.outcome = OrText(how.Interrupted, "it may or may not have been done")
 		}
