@@ -259,7 +259,7 @@ func TestRestoreKeepsADropOrBringsTheSpaceBackAboveItsNumbers(t *testing.T) {
 	}
 
 	t.Run("an older backup into the same cluster", func(t *testing.T) {
-		expectRun(t, server, "", "restore --yes "+before, 0, "0 counters advanced")
+		expectRun(t, server, "", "restore --yes "+before, 0, "0 counters advanced", "this cluster has dropped space trial")
 		expectDropped(t, server)
 	})
 	for name, spaces := range map[string][]terms.Space{"lacks": nil, "declares": spacesWithTrial()} {
@@ -276,7 +276,7 @@ func TestRestoreKeepsADropOrBringsTheSpaceBackAboveItsNumbers(t *testing.T) {
 		server := startReplacement(t, nil)
 		expectRun(t, server, "", "restore --yes "+before, 0, "space trial restored")
 		expectAbove(t, server, issued)
-		expectRun(t, server, "", "restore --yes "+after, 0, "has used it since, so it stays")
+		expectRun(t, server, "", "restore --yes "+after, 0, "has restored or used it, so it stays")
 		expectAbove(t, server, issued)
 	})
 	t.Run("a newer backup into an open cluster that has not used the space", func(t *testing.T) {

@@ -30,6 +30,12 @@ func (c *Copy) HasDropped(space string) bool {
 	return saved.Dropped
 }
 
+// hasLive reports whether the copy has a space, and that space is not dropped.
+func (c *Copy) hasLive(space string) bool {
+	saved, exists := spaceNamed(c.Meta.Spaces(), space)
+	return exists && !saved.Dropped
+}
+
 // decideDrops needs the base.
 func (p *Plan) decideDrops() {
 	q := &p.request
@@ -44,9 +50,16 @@ func (p *Plan) decideDrops() {
 	if q.Recover != "" {
 		return
 	}
+	owned := append([]*Copy{p.Base}, filter(p.Visible, p.Owns)...)
+	for _, name := range p.Dropped() {
+		if !p.Base.HasDropped(name) && slices.ContainsFunc(owned, func(c *Copy) bool { return c.hasLive(name) }) {
+			p.note("warning: this cluster has dropped space %s, so its counters in the backup are skipped, "+
+				"and it stays dropped", name)
+		}
+	}
 	// If the base is older than a space, the newest copy that has the space decides.
 	decided := maps.Clone(p.dropped)
-	for _, c := range append([]*Copy{p.Base}, filter(p.Visible, p.Owns)...) {
+	for _, c := range owned {
 		for _, saved := range c.Meta.Spaces() {
 			if !decided[saved.Name] && saved.Dropped {
 				p.carryDrop(c, saved.Name)
@@ -68,7 +81,7 @@ func (p *Plan) carryDrop(c *Copy, space string) {
 	}
 	switch {
 	case live && inUse:
-		p.note("warning: space %s is dropped in %s, but this cluster has used it since, so it stays", space, c.Name)
+		p.note("warning: space %s is dropped in %s, but this cluster has restored or used it, so it stays", space, c.Name)
 		return
 	case live:
 		p.note("dropping space %s and its counters in this cluster, because it is dropped in %s", space, c.Name)

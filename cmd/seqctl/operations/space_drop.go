@@ -243,7 +243,8 @@ func awaitMovesOf(ctx context.Context, a *app.App, space terms.Space) error {
 
 // awaitDeletion waits until no Set has a record of the dropped space.
 func (d *spaceDropping) awaitDeletion(ctx context.Context, space terms.Space) error {
-	shown := app.NewProgress(d.App, "deleting space "+space.Name, "keys")
+	// The progress counts records instead of keys, because a key that has just migrated has a record in two Sets.
+	shown := app.NewProgress(d.App, "deleting space "+space.Name, "records")
 	defer shown.End()
 	var most uint64
 	for {
@@ -262,9 +263,9 @@ func (d *spaceDropping) awaitDeletion(ctx context.Context, space terms.Space) er
 		if uncounted == nil && left == 0 {
 			return nil
 		}
-		line := "counting the keys that are left"
+		line := "counting the records that are left"
 		if uncounted == nil {
-			most, line = max(most, left), fmt.Sprintf("%d keys left", left)
+			most, line = max(most, left), fmt.Sprintf("%d stored records left", left)
 			shown.Draw(most-left, most)
 		}
 		select {
