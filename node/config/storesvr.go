@@ -113,7 +113,7 @@ func (c *StoreSvr) Check(k *Keys) error {
 	add(checkName(k, "set", c.Set)...)
 	add(checkName(k, "node", c.Node)...)
 	if c.Data == "" {
-		add(k.Problem("data", "must be given"))
+		add(k.Problem("data", "must be given: name the data directory with --data, or in the configuration file"))
 	}
 	warnIfVolatile(k, "data", c.Data, "a reboot erases this store's counters")
 	warnIfVolatile(k, "backup-dir", c.BackupDir, "a reboot erases the backups")

@@ -83,13 +83,13 @@ func Run(ctx context.Context, root *cobra.Command, args []string, stderr io.Writ
 	ran := false
 	prepare(root, &ran)
 	root.SetArgs(args)
-	err := root.ExecuteContext(ctx)
+	command, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return ExitOK
 	}
 	if !ran && ExitCode(err) == ExitFailed {
 		// cobra refused the arguments before any command ran.
-		err = Usagef("%w: see %s --help", err, root.CommandPath())
+		err = Usagef("%w: see %s --help", err, command.CommandPath())
 	}
 	Print(stderr, err)
 	return ExitCode(err)

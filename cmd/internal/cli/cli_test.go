@@ -40,8 +40,8 @@ func TestErrorsMapToExitCodesAndStderrMessages(t *testing.T) {
 		{"silent", 1, ""},
 		{"wrapped", 2, "error: so: wrong\n"},
 		{"nothing", 2, "error: unknown command \"nothing\" for \"prog\": see prog --help\n"},
-		{"ok more", 2, "error: unknown command \"more\" for \"prog ok\": see prog --help\n"},
-		{"ok --flag", 2, "error: unknown flag: --flag: see prog --help\n"},
+		{"ok more", 2, "error: unknown command \"more\" for \"prog ok\": see prog ok --help\n"},
+		{"ok --flag", 2, "error: unknown flag: --flag: see prog ok --help\n"},
 	} {
 		var stderr bytes.Buffer
 		code := Run(context.Background(), root(), strings.Fields(c.args), &stderr)

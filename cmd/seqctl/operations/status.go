@@ -24,7 +24,7 @@ func StatusCommand(a *app.App) *cobra.Command {
 A Set's summary gives the failures that it tolerates, its versions and exact spaces, the age
 of its newest scheduled backup, and the certificates that expire first. None of these
 fails --check by itself. Names are shown as a share of their space; seqctl set list has the
-exact ranges.
+exact ranges. A range of uids excludes its upper bound.
 
   LAG           log entries that a store is behind the leader
   CONTACT       time since a store last answered the leader
