@@ -170,14 +170,8 @@ func Explain(err error, how AdminCall) error {
 		return unavailableError{error: fmt.Errorf("the cluster is temporarily unavailable: %s: try again", e.Text)}
 	case e.Answered && e.Code != seqpb.Code_CODE_UNKNOWN_RESULT:
 		return fmt.Errorf("%s refused %s: %s: is it a server of this version of seqsvr?", e.Addr, e.Method, e.Text)
-	case e.NotSent && strings.Contains(e.Text, "certificate"):
-		return unavailableError{error: fmt.Errorf("no server answered at %s: %s: check --server, and that --ca, --cert and --key are the cluster's current files", e.Addr, e.Text)}
-	case e.NotSent && strings.Contains(e.Text, "requires TLS"):
-		return unavailableError{error: fmt.Errorf("no server answered at %s: %s: if the cluster has TLS, pass --ca, or load the file admin/env that seqsvr init wrote", e.Addr, e.Text)}
-	case e.NotSent && strings.Contains(e.Text, "tls with"):
-		return unavailableError{error: fmt.Errorf("no server answered at %s: %s: check --server; if the cluster has no TLS, leave out --ca and unset SEQ_CA", e.Addr, e.Text)}
 	case e.NotSent:
-		return unavailableError{error: fmt.Errorf("no server answered at %s: %s: is it running, and is --server right?", e.Addr, e.Text)}
+		return unavailableError{error: fmt.Errorf("no server answered at %s: %s: %s", e.Addr, e.Text, notSentRemedy(e.Text))}
 	case errors.Is(err, context.DeadlineExceeded):
 		late := unavailableError{error: fmt.Errorf("no answer from %s in time: check that this is a node's client port (7100 by default) "+
 			"and that a majority of the stores run, or try a longer --timeout", e.Addr)}
@@ -188,4 +182,18 @@ func Explain(err error, how AdminCall) error {
 	}
 	return fmt.Errorf("the answer from %s to %s was lost: %s: %s", e.Addr, e.Method, e.Text,
 		OrText(how.Interrupted, "it may or may not have been done; see seqctl status"))
+}
+
+// notSentRemedy tells the user what to check when a request could not be sent. The cause is the text of the
+// connection's error.
+func notSentRemedy(cause string) string {
+	switch {
+	case strings.Contains(cause, "certificate"):
+		return "check --server, and that --ca, --cert and --key are the cluster's current files"
+	case strings.Contains(cause, "requires TLS"):
+		return "if the cluster has TLS, pass --ca, or load the file admin/env that seqsvr init wrote"
+	case strings.Contains(cause, "tls with"):
+		return "check --server; if the cluster has no TLS, leave out --ca and unset SEQ_CA"
+	}
+	return "is it running, and is --server right?"
 }
