@@ -83,10 +83,11 @@ test("a seed in the routes is followed although its old connections still answer
   const chat = connect(t, [seed]).space("chat");
   await callUntil(chat, () => (skip(1000), checks(old.nodes[0]).length > 0));
   let release;
-  old.intercept = (_, response) => (release = () => response.end('{"results":[{"current":"9"}]}'));
+  // Only the read is held, because the client may fetch the routes or check its seed at the same time.
+  old.intercept = ({ url }, response) =>
+    url.startsWith("/v1/current") && (release = () => response.end('{"results":[{"current":"9"}]}'));
   const inFlight = chat.current("a");
   await until(() => release);
-  old.intercept = () => false;
   await chat.alloc("a");
   seed.to = next.nodes[0];
   await callUntil(chat, () => (skip(1000), warn.callCount() > 0));
