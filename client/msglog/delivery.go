@@ -1,6 +1,7 @@
 package msglog
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -34,11 +35,19 @@ type delivery struct {
 	body []byte
 	// with is the callback of AppendWith, which runs in the message's transaction. It is nil for other appends.
 	with func(*sql.Tx, int64) error
+	// inFanOut is set for a chunk of AppendMany.
+	inFanOut bool
 	// allocWait limits how long each round waits for its numbers. If it is 0, the delivery sets no limit of its own.
 	allocWait time.Duration
 	// If patient is set, a conversation whose allocation returns ErrUnavailable or ErrUnknownResult goes to late
 	// instead of failing, however soon that happens. A Set that is down fails at once, before allocWait has passed.
 	patient bool
+
+	// shares is set while the next write may join a batch. Only a message's first attempt does so. That keeps
+	// most duplicates, and the repeats of a hung message, from failing the transactions of other calls.
+	shares bool
+	// released is closed when the batch that the delivery has joined no longer writes its rows. It is nil before.
+	released <-chan struct{}
 
 	// pending holds the conversations in which the message is not known to be stored.
 	pending []*target
@@ -82,8 +91,8 @@ func (d *delivery) run(ctx context.Context, key semaphoreKey, targets []*target)
 		return err
 	}
 	d.pending = slices.Clone(targets)
-	// Sorting makes all transactions lock their rows in the same order, which prevents deadlocks.
-	slices.SortFunc(d.pending, func(a, b *target) int { return cmp.Compare(a.conversation, b.conversation) })
+	slices.SortFunc(d.pending, func(a, b *target) int { return a.compare(b.position) })
+	d.shares = d.cfg.ShareTransactions && d.with == nil && len(d.body) <= sharedBodyMax && len(targets) <= sharedFanOutMax
 	defer d.finish(ctx, leave)
 
 	tries := attempts{start: time.Now()}
@@ -118,39 +127,35 @@ func (d *delivery) round(ctx context.Context) error {
 	for _, t := range d.pending {
 		t.voidGap = t.voidGap || time.Since(t.since) >= d.cfg.Grace
 	}
-	batch := slices.DeleteFunc(slices.Clone(d.pending), (*target).mustWait)
-	if len(batch) == 0 {
-		batch = slices.Clone(d.pending)
+	ready := slices.DeleteFunc(slices.Clone(d.pending), (*target).mustWait)
+	if len(ready) == 0 {
+		ready = slices.Clone(d.pending)
 	}
-	if len(batch) == 0 {
+	if len(ready) == 0 {
 		return nil
-	}
-	tickets := make([]*ticket, len(batch))
-	for i, t := range batch {
-		tickets[i] = &ticket{position: t.position, voidGap: t.voidGap}
 	}
 	var callback func(*sql.Tx) error
 	if d.with != nil {
 		callback = func(tx *sql.Tx) error {
 			// The application's callback may be slow, so the admission slot is freed for other conversations first.
 			leave()
-			if err := d.with(tx, batch[0].seq); err != nil {
+			if err := d.with(tx, ready[0].seq); err != nil {
 				return callerError{err}
 			}
 			return nil
 		}
 	}
-	failure := d.write(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, tickets, &d.id, d.body) }, callback)
+	failure := d.store(ctx, ready, callback)
 	if _, own := errors.AsType[callerError](failure); own {
 		return failure
 	}
 	progress := true
 	if failure == nil {
-		for _, t := range batch {
+		for _, t := range ready {
 			*t.receipt = Receipt{Seq: t.seq}
 		}
 	} else {
-		progress = d.diagnose(ctx, batch)
+		progress = d.diagnose(ctx, ready)
 	}
 	d.pending = slices.DeleteFunc(d.pending, func(t *target) bool { return t.receipt.Seq != 0 })
 	if progress {
@@ -159,13 +164,32 @@ func (d *delivery) round(ctx context.Context) error {
 	return failure
 }
 
+// store tries once to commit the targets' rows, in a batch if it may.
+func (d *delivery) store(ctx context.Context, targets []*target, callback func(*sql.Tx) error) error {
+	message := &content{d.id, d.body}
+	tickets := make([]*ticket, len(targets))
+	for i, t := range targets {
+		tickets[i] = &ticket{position: t.position, content: message, voidGap: t.voidGap}
+	}
+	if d.shares {
+		d.shares = false
+		// A cancelled call returns while the batch goes on, and its caller may then reuse the body.
+		message.body = bytes.Clone(d.body)
+		var err error
+		if d.released, err = d.writeShared(ctx, tickets); !errors.Is(err, errWriteAlone) {
+			return err
+		}
+	}
+	return d.write(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, tickets) }, callback)
+}
+
 // diagnose queries the table to find out why a transaction failed, because SQL drivers have no common error for a
 // conflict. A conversation that already has the message gets its receipt. A conversation whose number is taken
 // gives that number up, and gets a new one in the next round. diagnose reports whether it found either case. If its
 // own queries fail, the next round tries again.
-func (d *delivery) diagnose(ctx context.Context, batch []*target) (found bool) {
-	positions, byName := make([]position, len(batch)), make(map[string]*target, len(batch))
-	for i, t := range batch {
+func (d *delivery) diagnose(ctx context.Context, tried []*target) (found bool) {
+	positions, byName := make([]position, len(tried)), make(map[string]*target, len(tried))
+	for i, t := range tried {
 		positions[i], byName[t.conversation] = t.position, t
 	}
 	// The order of the two queries matters. A concurrent call with the same message ID may have taken a number.
@@ -190,7 +214,7 @@ func (d *delivery) diagnose(ctx context.Context, batch []*target) (found bool) {
 	if err != nil {
 		return false
 	}
-	for i, t := range batch {
+	for i, t := range tried {
 		if covers[i].last != t.last {
 			// A lower number has got its row since the last attempt. The numbers that are still absent therefore
 			// belong to a backlog of live writers, and must not be voided yet.
@@ -239,7 +263,7 @@ func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
 	}
 	leave = func() {}
 	if len(targets) > 0 {
-		_, leave, err = enter(ctx, semaphoreKey{db: d.db, kind: admissionSemaphore}, d.appendsMax())
+		leave, err = d.admit(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -268,9 +292,21 @@ func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
 		t.seq, t.last, t.voidGap = number.First, number.First-1, number.Discontinuity != nil
 		t.since = time.Now()
 		t.numbers++
+		d.shares = d.shares && !number.Replayed
 	}
 	d.pending = slices.DeleteFunc(d.pending, func(t *target) bool { return t.seq == 0 })
 	return leave, nil
+}
+
+// admit waits for an admission slot. A fan-out takes an ordinary slot even if it joins a batch, because nothing
+// else limits how many numbers the fan-outs hold in one conversation.
+func (d *delivery) admit(ctx context.Context) (leave func(), err error) {
+	kind, slots := admissionSemaphore, d.appendsMax()
+	if d.shares && !d.inFanOut {
+		kind, slots = sharingSemaphore, d.sharingAppendsMax()
+	}
+	_, leave, err = enter(ctx, semaphoreKey{db: d.db, kind: kind}, slots)
+	return leave, err
 }
 
 // endAfter returns a context that ends after the given time. If ctx has no deadline, the result has none either, and
@@ -333,6 +369,11 @@ func (d *delivery) finish(ctx context.Context, leave func()) {
 	go func() {
 		defer close(done)
 		defer leave()
+		if d.released != nil {
+			// A void could fail the batch that is still writing this number. The conversation's slot stays
+			// taken meanwhile, because the number is still under way.
+			<-d.released
+		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
 		// If this fails, readers void the numbers after the grace period.
@@ -366,5 +407,5 @@ func (d *delivery) voidUnused(ctx context.Context) error {
 	if len(tickets) == 0 {
 		return nil
 	}
-	return d.writeVoids(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, tickets, nil, nil) })
+	return d.writeVoids(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, tickets) })
 }

@@ -71,7 +71,7 @@ func (f *fanOut) round(ctx context.Context, targets []*target, wait waitRule) (l
 	l, chunks := f.log, slices.Collect(slices.Chunk(targets, fanOutMax))
 	f.lateErr = nil
 	for i, chunk := range chunks {
-		d := delivery{Log: l, id: f.id, body: f.body, allocWait: wait(ctx, len(chunks)-i), patient: f.patient}
+		d := delivery{Log: l, id: f.id, body: f.body, inFanOut: true, allocWait: wait(ctx, len(chunks)-i), patient: f.patient}
 		if err := d.run(ctx, semaphoreKey{l.db, fanOutSemaphore, l.cfg.Table, f.id, 0}, chunk); err != nil {
 			return nil, err
 		}

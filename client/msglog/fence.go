@@ -1,6 +1,7 @@
 package msglog
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -31,13 +32,28 @@ type position struct {
 	seq          int64
 }
 
+// compare orders positions. All transactions lock their rows in this order, which prevents deadlocks.
+func (p position) compare(other position) int {
+	return cmp.Or(cmp.Compare(p.conversation, other.conversation), cmp.Compare(p.seq, other.seq))
+}
+
+// content is a message's ID and body. The rows of a fan-out point to the same content.
+type content struct {
+	id   string
+	body []byte
+}
+
 // ticket is an allocated number that has no row yet.
 type ticket struct {
 	position
+	// content is nil if the row is a placeholder.
+	content *content
 	// voidGap allows the writer to void a long gap below the number.
 	voidGap bool
 	// last is the highest covered number below this one, as of the latest attempt.
 	last int64
+	// refused is set if the rules forbade the row in the latest attempt.
+	refused bool
 }
 
 func (t *ticket) taken() bool     { return t.last >= t.seq }
@@ -48,18 +64,18 @@ func (t *ticket) below() position { return position{t.conversation, t.seq - 1} }
 // errFenced means that the rules forbid at least one of the rows. The tickets tell which.
 var errFenced = errors.New("a number is taken, or too many lower numbers are still absent")
 
-// insert adds one row per ticket, with the same ID and body. A nil ID makes them placeholders. It
-// must check for purged numbers itself: their rows are deleted, so the primary key would not reject
-// them.
-func (l *Log) insert(ctx context.Context, tx *sql.Tx, tickets []*ticket, id *string, body []byte) error {
-	own, below := make([]position, len(tickets)), make([]position, len(tickets))
-	for i, c := range tickets {
-		own[i], below[i] = c.position, c.below()
-	}
-	from, args := l.spanTable(spansAt(own))
-	query := "INSERT INTO $T (conversation, seq, last_seq, created_ms, message_id, body) SELECT column2, column3, column3, ?, ?, ? FROM " + from
-	if _, err := tx.ExecContext(ctx, l.sql(query), append([]any{time.Now().UnixMilli(), id, body}, args...)...); err != nil {
+// insert adds one row per ticket. It must check for purged numbers itself: their rows are deleted, so
+// the primary key would not reject them.
+//
+// Several tickets may be of one conversation. The check of each then sees the rows of the lower ones, which
+// is safe only because they commit together. After any error, the caller must roll the transaction back.
+func (l *Log) insert(ctx context.Context, tx *sql.Tx, tickets []*ticket) error {
+	if err := l.insertRows(ctx, tx, tickets); err != nil {
 		return err
+	}
+	below := make([]position, len(tickets))
+	for i, c := range tickets {
+		below[i] = c.below()
 	}
 	covers, err := l.covered(ctx, tx, below...)
 	if err != nil {
@@ -67,12 +83,13 @@ func (l *Log) insert(ctx context.Context, tx *sql.Tx, tickets []*ticket, id *str
 	}
 	for i, c := range tickets {
 		c.last = covers[i].last
+		c.refused = c.taken() || c.mustWait()
+	}
+	if anyRefused(tickets) {
+		return errFenced
 	}
 	var fences []span
 	for _, c := range tickets {
-		if c.taken() || c.mustWait() {
-			return errFenced
-		}
 		if c.afterGap() {
 			fences = append(fences, following(c.conversation, c.last, fenceWidth)...)
 			fences[len(fences)-1].last = c.seq - 1
@@ -90,11 +107,41 @@ func (l *Log) insert(ctx context.Context, tx *sql.Tx, tickets []*ticket, id *str
 		return err
 	}
 	for i, c := range tickets {
-		if c.afterGap() && covers[i].floor > c.last {
-			return errFenced
-		}
+		c.refused = c.afterGap() && covers[i].floor > c.last
+	}
+	if anyRefused(tickets) {
+		return errFenced
 	}
 	return nil
+}
+
+func anyRefused(tickets []*ticket) bool {
+	return slices.ContainsFunc(tickets, func(t *ticket) bool { return t.refused })
+}
+
+// insertRows is the statement of insert that adds the rows. Either all of them are placeholders, or none.
+func (l *Log) insertRows(ctx context.Context, tx *sql.Tx, tickets []*ticket) error {
+	query := "INSERT INTO $T (conversation, seq, last_seq, created_ms, message_id, body) SELECT column2, column3, column3, ?, "
+	args := []any{time.Now().UnixMilli()}
+	first := tickets[0].content
+	if slices.ContainsFunc(tickets, func(t *ticket) bool { return t.content != first }) {
+		from, rows := l.messageTable(tickets)
+		query, args = query+"column4, column5 FROM "+from, append(args, rows...)
+	} else { // The ID and the body are sent once.
+		spans := make([]span, len(tickets))
+		for i, t := range tickets {
+			spans[i] = span{t.position, t.seq}
+		}
+		var id *string
+		var body []byte
+		if first != nil {
+			id, body = &first.id, first.body
+		}
+		from, rows := l.spanTable(spans)
+		query, args = query+"?, ? FROM "+from, append(append(args, id, body), rows...)
+	}
+	_, err := tx.ExecContext(ctx, l.sql(query), args...)
+	return err
 }
 
 type querier interface {

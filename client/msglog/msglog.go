@@ -88,6 +88,12 @@ type Config struct {
 	// Grace is how long a reader waits for a message that is missing from the sequence before it
 	// skips that number. The default is one second.
 	Grace time.Duration
+	// ShareTransactions lets concurrent calls of Append, and small calls of AppendMany, share database
+	// transactions. That stores several times as many messages, and each call still gets its own result.
+	//
+	// The shared statements do not run with a caller's context, so they carry none of its values, such
+	// as a trace. Do not set this if the driver takes a tenant, a role or a schema from the context.
+	ShareTransactions bool
 }
 
 // Log is a table of conversations' messages. It is safe for concurrent use.
@@ -117,7 +123,7 @@ func New(db *sql.DB, cfg Config) (*Log, error) {
 }
 
 // Schema returns the statement that creates the table unless it exists. You can add indexes,
-// and columns that have a default.
+// and columns of any name that are nullable or have a default.
 func (l *Log) Schema() string {
 	return fmt.Sprintf(`CREATE TABLE IF NOT EXISTS %s (
   conversation %[2]s NOT NULL,
@@ -141,6 +147,12 @@ func (l *Log) checkTable(ctx context.Context) error {
 	const both = "WITH numbers AS (" + insert + "(conversation, seq) DO NOTHING) " + insert + "(conversation, message_id) DO NOTHING"
 	if _, err := l.db.ExecContext(ctx, l.sql(both)); err != nil {
 		return fmt.Errorf("checking that the table %s has the keys of Log.Schema and accepts inserts, which readers need too: %w", l.cfg.Table, cmp.Or(ctx.Err(), err))
+	}
+	if l.cfg.ShareTransactions {
+		// A batch passes its bodies as BYTEA, which a text column would silently store in hexadecimal.
+		if _, err := l.db.ExecContext(ctx, l.sql("SELECT body = CAST('' AS BYTEA) FROM $T WHERE FALSE")); err != nil {
+			return fmt.Errorf("checking that the column body of the table %s is BYTEA, as in Log.Schema: %w", l.cfg.Table, cmp.Or(ctx.Err(), err))
+		}
 	}
 	l.checked.Store(true)
 	return nil

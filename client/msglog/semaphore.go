@@ -25,6 +25,9 @@ const (
 	conversationSemaphore semaphoreKind = iota // the appends to one conversation
 	fanOutSemaphore                            // the fan-outs of one message ID
 	admissionSemaphore                         // the appends between allocation and the first transaction
+	sharingSemaphore                           // the same, for calls of Append that join batches
+	batchSemaphore                             // the batches that write to one table
+	allBatchesSemaphore                        // the batches of all tables, including those that have stalled
 	absentSemaphore                            // the readers that wait for one absent number
 	voidSemaphore                              // the readers' void attempts in one conversation
 	allVoidsSemaphore                          // the void attempts of all conversations
@@ -83,6 +86,11 @@ func (l *Log) appendsMax() int {
 	}
 	return pool
 }
+
+// sharingAppendsMax replaces appendsMax for calls of Append that join batches, because a connection serves
+// many of those at once. The limits below must not grow with it: several processes would then have more than
+// fenceWidth numbers under way in one conversation.
+func (l *Log) sharingAppendsMax() int { return 8 * l.appendsMax() }
 
 // voidsMax is how many void attempts may hold connections at once.
 func (l *Log) voidsMax() int { return max(l.appendsMax()/4, 1) }

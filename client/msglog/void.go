@@ -1,7 +1,6 @@
 package msglog
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"slices"
@@ -19,10 +18,7 @@ func (s span) rows() int { return int(min(s.last-s.seq, fenceWidth)) + 1 }
 // void marks runs of absent numbers as unused, all or none. A short run leaves the rows alone that have
 // appeared in it. A long one must end at a number that seqsvr issued, and is voided as by that number's writer.
 func (l *Log) void(ctx context.Context, absent []span) error {
-	// All transactions lock their rows in the same order.
-	sorted := slices.SortedFunc(slices.Values(absent), func(a, b span) int {
-		return cmp.Or(cmp.Compare(a.conversation, b.conversation), cmp.Compare(a.seq, b.seq))
-	})
+	sorted := slices.SortedFunc(slices.Values(absent), func(a, b span) int { return a.compare(b.position) })
 	var numbers []span
 	var ends []*ticket
 	inFirstConversation := sorted[0]
@@ -43,7 +39,7 @@ func (l *Log) void(ctx context.Context, absent []span) error {
 		if err := l.insertVoids(ctx, tx, numbers, l.dialect.ignoreConflicts); err != nil || len(ends) == 0 {
 			return err
 		}
-		return l.insert(ctx, tx, ends, nil, nil)
+		return l.insert(ctx, tx, ends)
 	})
 }
 
