@@ -63,6 +63,10 @@ END;
 
 -- Helpers. Applications do not call the functions whose names begin with an underscore. They run
 -- with the settings that the end of this file gives to the calls.
+--
+-- The application may add columns of any name to the table. Such a column could take the place of a
+-- variable or of an outer query's column, so every query first selects the columns that it needs. The
+-- planner removes these subqueries.
 
 -- These are helpers of release 0.6.0.
 FOR callable IN
@@ -143,8 +147,14 @@ CREATE OR REPLACE FUNCTION _msglog_cover(room text, number bigint) RETURNS TABLE
 LANGUAGE sql STABLE AS $$
   SELECT greatest(previous.last_seq, marker.last_seq, 0), coalesce(marker.last_seq, 0), previous.created_ms
   FROM (SELECT) one
-  LEFT JOIN (SELECT last_seq, created_ms FROM messages WHERE conversation = room AND seq <= number ORDER BY seq DESC LIMIT 1) previous ON true
-  LEFT JOIN (SELECT last_seq FROM messages WHERE conversation = room AND seq <= 0 ORDER BY seq LIMIT 1) marker ON true
+  LEFT JOIN (
+    SELECT last_seq, created_ms FROM (SELECT conversation, seq, last_seq, created_ms FROM messages) m
+    WHERE conversation = room AND seq <= number ORDER BY seq DESC LIMIT 1
+  ) previous ON true
+  LEFT JOIN (
+    SELECT last_seq FROM (SELECT conversation, seq, last_seq FROM messages) m
+    WHERE conversation = room AND seq <= 0 ORDER BY seq LIMIT 1
+  ) marker ON true
 $$;
 
 CREATE OR REPLACE FUNCTION _msglog_covered(room text, number bigint) RETURNS bigint
@@ -230,8 +240,8 @@ END $$;
 CREATE OR REPLACE FUNCTION _msglog_delete(room text, new_floor bigint) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES (room, 0, new_floor, _msglog_now())
-  ON CONFLICT (conversation, seq) DO UPDATE SET last_seq = new_floor WHERE messages.last_seq < new_floor;
-  DELETE FROM messages WHERE conversation = room AND seq > 0 AND seq <= new_floor;
+  ON CONFLICT (conversation, seq) DO UPDATE SET last_seq = excluded.last_seq WHERE messages.last_seq < excluded.last_seq;
+  DELETE FROM messages WHERE conversation = _msglog_delete.room AND seq > 0 AND seq <= _msglog_delete.new_floor;
   PERFORM _msglog_note_written(ARRAY[room]);
 END $$;
 
@@ -258,7 +268,10 @@ BEGIN
   SELECT array_agg(absent ORDER BY absent) INTO numbers
   FROM (
     SELECT seq, created_ms, lag(last_seq, 1, after) OVER (ORDER BY seq) AS previous
-    FROM (SELECT seq, last_seq, created_ms FROM messages WHERE conversation = room AND seq > after ORDER BY seq LIMIT 100) later
+    FROM (
+      SELECT seq, last_seq, created_ms FROM (SELECT conversation, seq, last_seq, created_ms FROM messages) m
+      WHERE conversation = room AND seq > after ORDER BY seq LIMIT 100
+    ) later
   ) vacancies, generate_series(previous + 1, previous + least(seq - 1 - previous, 32)) absent
   WHERE seq - 1 > previous AND _msglog_overdue(created_ms);
   IF numbers IS NULL OR NOT _msglog_may_void(room, ARRAY[numbers[1]]) THEN
@@ -325,7 +338,10 @@ BEGIN
         SELECT previous + 1, previous + least(seq - 1 - previous, 32), false, created_ms
         FROM (
           SELECT seq, created_ms, lag(last_seq, 1, after) OVER (ORDER BY seq) AS previous
-          FROM (SELECT seq, last_seq, created_ms FROM messages WHERE conversation = name AND seq > after ORDER BY seq LIMIT 100) later
+          FROM (
+            SELECT seq, last_seq, created_ms FROM (SELECT conversation, seq, last_seq, created_ms FROM messages) m
+            WHERE conversation = name AND seq > after ORDER BY seq LIMIT 100
+          ) later
         ) following
         WHERE seq - 1 > previous AND _msglog_overdue(created_ms)
         UNION ALL
@@ -381,7 +397,10 @@ BEGIN
   reached := greatest(after, _msglog_covered(room, after));
   blocked := false;
   LOOP
-    FOR following IN SELECT seq, last_seq, message_id FROM messages WHERE conversation = room AND seq > reached ORDER BY seq LIMIT 100 LOOP
+    FOR following IN
+      SELECT seq, last_seq, message_id FROM (SELECT conversation, seq, last_seq, message_id FROM messages) m
+      WHERE conversation = room AND seq > reached ORDER BY seq LIMIT 100
+    LOOP
       IF most = 0 OR reached >= through THEN
         RETURN;
       END IF;
@@ -402,7 +421,8 @@ CREATE OR REPLACE FUNCTION _msglog_start(room text, through bigint, most integer
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   RETURN coalesce((
-    SELECT seq - 1 FROM messages WHERE conversation = room AND seq <= through AND coalesce(message_id, '') <> '' AND last_seq <> 0
+    SELECT seq - 1 FROM (SELECT conversation, seq, last_seq, message_id FROM messages) m
+    WHERE conversation = room AND seq <= through AND coalesce(message_id, '') <> '' AND last_seq <> 0
     ORDER BY seq DESC LIMIT 1 OFFSET greatest(most, 1) - 1), 0);
 END $$;
 
@@ -449,7 +469,7 @@ BEGIN
   SELECT scan.reached, scan.blocked, (SELECT floor FROM _msglog_cover(room, 0)) > after,
     m.seq, m.message_id::text COLLATE "default", m.body, m.created_ms
   FROM (SELECT) one LEFT JOIN (
-    SELECT * FROM messages
+    SELECT * FROM (SELECT conversation, seq, created_ms, message_id, body FROM messages) stored
     WHERE conversation = room AND seq > after AND seq <= scan.reached AND coalesce(message_id, '') <> ''
     ORDER BY seq DESC LIMIT most
   ) m ON true
@@ -506,7 +526,8 @@ BEGIN
   CROSS JOIN _msglog_cover(name, number)
   LEFT JOIN LATERAL (
     SELECT seq, content <> '' AND body IS DISTINCT FROM content AS differs
-    FROM messages WHERE conversation = name AND message_id BETWEEN id AND id ORDER BY message_id LIMIT 1
+    FROM (SELECT conversation, seq, message_id, body FROM messages) m
+    WHERE conversation = name AND message_id BETWEEN id AND id ORDER BY message_id LIMIT 1
   ) earlier ON true;
 
   -- The numbers of duplicates are not needed. If this fails, readers void them after the grace period.
@@ -623,14 +644,17 @@ BEGIN
       SELECT count(*) AS found, min(previous) FILTER (WHERE seq - 1 > previous) AS stop, max(last_seq) AS last
       FROM (
         SELECT seq, last_seq, lag(last_seq, 1, cover.start) OVER (ORDER BY seq) AS previous
-        FROM (SELECT seq, last_seq FROM messages WHERE conversation = given.name AND seq > cover.start ORDER BY seq LIMIT most) later
+        FROM (
+          SELECT seq, last_seq FROM (SELECT conversation, seq, last_seq FROM messages) stored
+          WHERE conversation = given.name AND seq > cover.start ORDER BY seq LIMIT most
+        ) later
       ) following
     ) scan
     CROSS JOIN LATERAL (
       SELECT coalesce(scan.stop, scan.last, cover.start) AS reached, scan.found = 0 AND cover.covered < given.after AS beyond
     ) page
     LEFT JOIN LATERAL (
-      SELECT * FROM messages
+      SELECT * FROM (SELECT conversation, seq, created_ms, message_id, body FROM messages) stored
       WHERE page.reached > cover.start AND conversation = given.name AND seq > cover.start AND seq <= page.reached AND coalesce(message_id, '') <> ''
       ORDER BY seq LIMIT most
     ) m ON true
@@ -684,7 +708,8 @@ BEGIN
   RETURN QUERY
   SELECT given.name, (
     SELECT count(*) FROM (
-      SELECT FROM messages WHERE conversation = given.name AND seq > given.read_up_to AND coalesce(message_id, '') <> '' ORDER BY seq LIMIT most
+      SELECT FROM (SELECT conversation, seq, message_id FROM messages) m
+      WHERE conversation = given.name AND seq > given.read_up_to AND coalesce(message_id, '') <> '' ORDER BY seq LIMIT most
     ) later)
   FROM unnest(rooms, positions) WITH ORDINALITY given(name, read_up_to, i) ORDER BY given.i;
 END $$;
@@ -705,7 +730,8 @@ BEGIN
   RETURN QUERY
   SELECT given.name, newest.seq, newest.message_id::text COLLATE "default", newest.body, newest.created_ms
   FROM unnest(rooms) WITH ORDINALITY given(name, i), LATERAL (
-    SELECT * FROM messages m WHERE m.conversation = given.name AND coalesce(m.message_id, '') <> '' ORDER BY m.seq DESC LIMIT 1
+    SELECT * FROM (SELECT conversation, seq, created_ms, message_id, body FROM messages) m
+    WHERE m.conversation = given.name AND coalesce(m.message_id, '') <> '' ORDER BY m.seq DESC LIMIT 1
   ) newest ORDER BY given.i;
 END $$;
 
