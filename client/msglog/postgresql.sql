@@ -188,9 +188,19 @@ DECLARE
   gap_ends bigint[];
 BEGIN
   PERFORM _msglog_claim(rooms[1], id);
-  -- All transactions lock their rows in the same order.
-  INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id, body)
-  SELECT room, number, number, now_ms, id, content FROM unnest(rooms, numbers) given(room, number) ORDER BY room COLLATE "C";
+  IF cardinality(rooms) = 1 AND rooms[1] IS NOT NULL AND numbers[1] IS NOT NULL THEN
+    -- This is the usual call, and its statements cost half as much without arrays.
+    INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id, body)
+    VALUES (rooms[1], numbers[1], numbers[1], now_ms, id, content);
+    IF numbers[1] - covered BETWEEN 1 AND 32 FROM _msglog_cover(rooms[1], numbers[1] - 1) THEN
+      PERFORM _msglog_note_written(rooms);
+      RETURN true;
+    END IF;
+  ELSE
+    -- All transactions lock their rows in the same order.
+    INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id, body)
+    SELECT room, number, number, now_ms, id, content FROM unnest(rooms, numbers) given(room, number) ORDER BY room COLLATE "C";
+  END IF;
 
   -- Purged numbers, and most of a long gap, have no rows that the primary key could protect. This
   -- check must follow the insert, so that it sees a purge that has just deleted the number's row.
@@ -476,24 +486,28 @@ BEGIN
   ORDER BY m.seq;
 END $$;
 
--- The calls.
-
--- Stores a message under a number from seqsvr. The outcome is one of:
---
---   stored     The message has this number, once the transaction commits.
---   duplicate  A message with this ID is stored already, as stored_seq.
---   conflict   Likewise, but its body differs. This body is not stored.
---   taken      Readers have passed the number. Allocate another, with a new request ID.
---   wait       Repeat the call with the same number, after a pause.
-CREATE OR REPLACE FUNCTION msglog_append(room text, number bigint, id text, content bytea, OUT outcome text, OUT stored_seq bigint)
+-- Raises an error that names what is wrong with an append, if anything is.
+CREATE OR REPLACE FUNCTION _msglog_check_append(rooms text[], numbers bigint[], id text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-  SELECT one.outcome, one.stored_seq INTO outcome, stored_seq FROM msglog_append_many(ARRAY[room], ARRAY[number], id, content) one;
+  PERFORM _msglog_check(rooms);
+  PERFORM _msglog_limit_rooms(rooms);
+  PERFORM _msglog_require(cardinality(rooms) = cardinality(numbers) AND coalesce(array_ndims(rooms), 1) = 1, 'each conversation needs one number');
+  PERFORM _msglog_require(0 < ALL (numbers), 'a number is at least 1');
+  PERFORM _msglog_require(octet_length(id) BETWEEN 1 AND 255, 'a message ID has 1 to 255 bytes');
+  PERFORM _msglog_require(count(DISTINCT name COLLATE "C") = count(*), 'a conversation is listed twice') FROM unnest(rooms) name;
 END $$;
 
--- Stores one message in several conversations, each under its own number. Returns an outcome of
--- msglog_append for each, in the order of the arrays.
-CREATE OR REPLACE FUNCTION msglog_append_many(rooms text[], numbers bigint[], id text, content bytea)
+-- Tells whether an append to one conversation may skip _msglog_check_append, whose queries cost more than
+-- storing the message. It leaves out the checks of the caller's right to insert, because the insert makes them.
+CREATE OR REPLACE FUNCTION _msglog_valid_append(room text, number bigint, id text) RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT octet_length(room) BETWEEN 1 AND 255 AND number > 0 AND octet_length(id) BETWEEN 1 AND 255
+    AND current_setting('transaction_isolation') = 'read committed'
+$$;
+
+-- Returns the outcomes of an append that _msglog_store has refused. It stores the message in as many of the
+-- other conversations as it can. It never inserts a single one again, which would double the wait for a lock.
+CREATE OR REPLACE FUNCTION _msglog_refused(rooms text[], numbers bigint[], id text, content bytea)
 RETURNS TABLE (room text, outcome text, stored_seq bigint) LANGUAGE plpgsql AS $$
 DECLARE
   outcomes text[];
@@ -502,17 +516,6 @@ DECLARE
   part record;
   place integer;
 BEGIN
-  PERFORM _msglog_check(rooms);
-  PERFORM _msglog_limit_rooms(rooms);
-  PERFORM _msglog_require(cardinality(rooms) = cardinality(numbers) AND coalesce(array_ndims(rooms), 1) = 1, 'each conversation needs one number');
-  PERFORM _msglog_require(0 < ALL (numbers), 'a number is at least 1');
-  PERFORM _msglog_require(octet_length(id) BETWEEN 1 AND 255, 'a message ID has 1 to 255 bytes');
-  PERFORM _msglog_require(count(DISTINCT name COLLATE "C") = count(*), 'a conversation is listed twice') FROM unnest(rooms) name;
-  IF cardinality(rooms) = 0 OR _msglog_store(rooms, numbers, id, content) THEN
-    RETURN QUERY SELECT name, 'stored', number FROM unnest(rooms, numbers) given(name, number);
-    RETURN;
-  END IF;
-
   -- This is one query, so if a concurrent call with the same ID has taken a number, it finds the message too.
   SELECT array_agg(CASE
       WHEN earlier.differs THEN 'conflict'
@@ -552,6 +555,54 @@ BEGIN
   RETURN QUERY
   SELECT name, result, CASE WHEN result = 'stored' THEN number ELSE seq END
   FROM unnest(rooms, numbers, outcomes, seqs) given(name, number, result, seq);
+END $$;
+
+-- The calls.
+
+-- Stores a message under a number from seqsvr. The outcome is one of:
+--
+--   stored     The message has this number, once the transaction commits.
+--   duplicate  A message with this ID is stored already, as stored_seq.
+--   conflict   Likewise, but its body differs. This body is not stored.
+--   taken      Readers have passed the number. Allocate another, with a new request ID.
+--   wait       Repeat the call with the same number, after a pause.
+CREATE OR REPLACE FUNCTION msglog_append(room text, number bigint, id text, content bytea, OUT outcome text, OUT stored_seq bigint)
+LANGUAGE plpgsql AS $$
+BEGIN
+  IF _msglog_valid_append(room, number, id) IS NOT TRUE THEN
+    PERFORM _msglog_check_append(ARRAY[room], ARRAY[number], id);
+  END IF;
+  IF _msglog_store(ARRAY[room], ARRAY[number], id, content) THEN
+    outcome := 'stored';
+    stored_seq := number;
+  ELSE
+    SELECT one.outcome, one.stored_seq INTO outcome, stored_seq FROM _msglog_refused(ARRAY[room], ARRAY[number], id, content) one;
+  END IF;
+END $$;
+
+-- Stores one message in several conversations, each under its own number. Returns an outcome of
+-- msglog_append for each, in the order of the arrays.
+CREATE OR REPLACE FUNCTION msglog_append_many(rooms text[], numbers bigint[], id text, content bytea)
+RETURNS TABLE (room text, outcome text, stored_seq bigint) LANGUAGE plpgsql AS $$
+DECLARE
+  one_room boolean := cardinality(rooms) = 1 AND cardinality(numbers) = 1 AND _msglog_valid_append(rooms[1], numbers[1], id);
+BEGIN
+  IF one_room IS NOT TRUE THEN
+    PERFORM _msglog_check_append(rooms, numbers, id);
+    IF cardinality(rooms) = 0 THEN
+      RETURN;
+    END IF;
+  END IF;
+  IF NOT _msglog_store(rooms, numbers, id, content) THEN
+    RETURN QUERY SELECT * FROM _msglog_refused(rooms, numbers, id, content);
+  ELSIF one_room THEN
+    room := rooms[1];
+    outcome := 'stored';
+    stored_seq := numbers[1];
+    RETURN NEXT;
+  ELSE
+    RETURN QUERY SELECT name, 'stored', number FROM unnest(rooms, numbers) given(name, number);
+  END IF;
 END $$;
 
 -- Returns the messages after a cursor, which is 0 or the next_cursor of a page.
