@@ -1,6 +1,7 @@
 package msglog_test
 
 import (
+	"net"
 	"testing"
 
 	_ "github.com/lib/pq"
@@ -17,6 +18,18 @@ func TestMessageLogOnPostgreSQL(t *testing.T) {
 	testenv.Slow(t)
 	source := testdb.PostgreSQL(t, "postgres", "fsync=off")
 	logtest.Run(t, logtest.Database{Dialect: msglog.PostgreSQL, Driver: "postgres", Source: source})
+}
+
+func TestSharedBodiesPassThroughPgBouncer(t *testing.T) {
+	testenv.Slow(t)
+	_, port, _ := net.SplitHostPort(testenv.FreeAddr(t))
+	t.Setenv("PGPORT", port)
+	testdb.PostgreSQL(t, "postgres", "fsync=off", "listen_addresses=127.0.0.1")
+	source := "postgres://test@127.0.0.1:" + testdb.PgBouncer(t, "postgres", port) + "/postgres?sslmode=disable&binary_parameters=yes"
+	pooled := logtest.Database{Dialect: msglog.PostgreSQL, Driver: "postgres", Source: source}
+	_, err := pooled.Open(t).Exec(functionsFile(t))
+	must(t, err)
+	pooled.SharedBodies(t)
 }
 
 // Existing tables and other implementations depend on this definition.

@@ -65,8 +65,8 @@ END;
 -- with the settings that the end of this file gives to the calls.
 --
 -- The application may add columns of any name to the table. Such a column could take the place of a
--- variable or of an outer query's column, so every query first selects the columns that it needs. The
--- planner removes these subqueries.
+-- variable or of an outer query's column. Every query therefore qualifies those names, or first selects
+-- the columns that it needs. The planner removes such a subquery.
 
 -- These are helpers of release 0.6.0.
 FOR callable IN
@@ -781,7 +781,7 @@ BEGIN
   RETURN QUERY
   SELECT given.name, newest.seq, newest.message_id::text COLLATE "default", newest.body, newest.created_ms
   FROM unnest(rooms) WITH ORDINALITY given(name, i), LATERAL (
-    SELECT * FROM (SELECT conversation, seq, created_ms, message_id, body FROM messages) m
+    SELECT m.seq, m.message_id, m.body, m.created_ms FROM messages m
     WHERE m.conversation = given.name AND coalesce(m.message_id, '') <> '' ORDER BY m.seq DESC LIMIT 1
   ) newest ORDER BY given.i;
 END $$;

@@ -10,8 +10,7 @@ func (r sqlRoom) followsMany(arguments, want string) {
 }
 
 func (r sqlRoom) followMany() {
-	r = r.connect("search_path=many")
-	r.exec("CREATE SCHEMA many;" + functionsFile(r.T))
+	r = r.inSchema("many")
 	r.followsMany("'{}', '{}', '{}', '{}'", "")
 	r.exec(`SELECT msglog_append(room, n, 'm' || n, '') FROM (VALUES ('a', 1), ('a', 2), ('b', 1), ('b', 3), ('b', 5), ('p', 1), ('p', 2), ('g', 500)) v(room, n)`)
 	r.exec("SELECT msglog_purge('p', 1)")
@@ -60,8 +59,7 @@ func (r sqlRoom) followMany() {
 }
 
 func (r sqlRoom) followManyBesideLocks() {
-	r = r.connect("search_path=locks")
-	r.exec("CREATE SCHEMA locks;" + functionsFile(r.T))
+	r = r.inSchema("locks")
 	const members = "ARRAY(SELECT $1 || i FROM generate_series(1, 500) i)"
 	const follow = "(SELECT count(*) FILTER (WHERE waiting) FROM msglog_follow_many(" + members + `, array_fill(0, '{500}'), array_fill($2::bigint, '{500}'),
 		ARRAY(SELECT CASE WHEN i = 77 THEN $3 ELSE 0 END FROM generate_series(1, 500) i)))`

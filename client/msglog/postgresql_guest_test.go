@@ -1,14 +1,19 @@
 package msglog_test
 
 import (
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 
+	"github.com/lib/pq"
+
+	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
@@ -17,6 +22,14 @@ import (
 func (r sqlRoom) connect(setting string) sqlRoom {
 	db := logtest.Database{Driver: "postgres", Source: r.source + "&options=" + url.QueryEscape("-c "+setting)}.Open(r)
 	return sqlRoom{r.T, r.source, db, db}
+}
+
+// inSchema returns a room with a log of its own, whose table has the same columns as this room's.
+func (r sqlRoom) inSchema(name string) sqlRoom {
+	r.exec(fmt.Sprintf("DROP SCHEMA IF EXISTS %s CASCADE; CREATE SCHEMA %[1]s; CREATE TABLE %[1]s.messages (LIKE messages INCLUDING ALL)", name))
+	r = r.connect("search_path=" + name)
+	r.exec(functionsFile(r.T))
+	return r
 }
 
 // Without lock timeouts, a call that waits at all keeps waiting, and can be counted.
@@ -86,12 +99,32 @@ func (r sqlRoom) foreignTables() {
 			r.failsWith(err, "the keys of Log.Schema")
 		}
 	}
+	create(strings.Replace(schema, "BYTEA", "TEXT", 1))
+	sharing, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: &jumpyCounter{}, ShareTransactions: true})
+	must(r, err)
+	_, err = sharing.Append(r.Context(), "room", "a", nil)
+	r.failsWith(err, "is BYTEA")
+
 	create(schema + " PARTITION BY HASH (conversation); ALTER TABLE messages ADD sender text")
 	for i := range 2 {
 		r.exec(fmt.Sprintf("CREATE TABLE part%d PARTITION OF messages FOR VALUES WITH (MODULUS 2, REMAINDER %[1]d)", i))
 	}
 	r.exec(functionsFile(r.T))
 	r.purgeInSQL()
+}
+
+// The table has a column for every word in the file, which includes the names of all parameters, variables and aliases.
+func (r sqlRoom) addedColumns() {
+	r = r.connect("search_path=wide")
+	code := regexp.MustCompile(`--.*`).ReplaceAllString(functionsFile(r.T), "")
+	columns := logtest.ColumnsNamedAfter(msglog.PostgreSQL, code)
+	for _, name := range []string{"id", "content", "number", "room", "after", "most", "through", "name", "new_floor"} {
+		if !slices.Contains(columns, `"`+name+`" BIGINT`) {
+			r.Fatalf("the columns lack %s: %v", name, columns)
+		}
+	}
+	r.exec("CREATE SCHEMA wide;" + r.goLog(nil).Schema() + "; ALTER TABLE messages ADD " + strings.Join(columns, ", ADD ") + ";" + functionsFile(r.T))
+	testSQLCalls(r.T, r.source, r.db)
 }
 
 // The owner is no superuser, and installs through "$user" in the default path. The schema public has a log too.
@@ -126,8 +159,12 @@ func (r sqlRoom) readOnly() {
 			reader.refuses(call, want)
 		}
 		reader.yields("(SELECT seq, unread FROM msglog_latest(ARRAY[$1]), msglog_unread(ARRAY[$1], '{0}'))", "(1,1)", r.Name())
+		_, _, err := reader.try(2, "a", "")
+		if refusal, ok := errors.AsType[*pq.Error](err); !ok || refusal.Code != "25006" && refusal.Code != "42501" {
+			r.Errorf("appending with %s: got %v", setting, err)
+		}
 		log := reader.goLog(nil)
-		_, err := log.Read(r.Context(), r.Name(), 0, 1)
+		_, err = log.Read(r.Context(), r.Name(), 0, 1)
 		r.failsWith(err, "accepts inserts")
 		_, err = log.Tail(r.Context(), "empty", 1)
 		r.failsWith(err, "accepts inserts")

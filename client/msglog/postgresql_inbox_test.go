@@ -53,6 +53,33 @@ func (r sqlRoom) fanOut() {
 	}
 }
 
+// One room takes a shorter path, which must have the same outcomes and checks.
+func (r sqlRoom) oneRoomInArrays() {
+	call := func(arguments, want string) {
+		r.Helper()
+		r.yields("msglog_append_many("+arguments+", 'body')", want)
+	}
+	call("'{single}', '{1}', 'a'", "(single,stored,1)")
+	call("'{single}', '{2}', 'a'", "(single,duplicate,1)")
+	call("'{single}', '{2}', 'b'", "(single,taken,)")
+	call("'[0:0]={single}', '{3}', 'b'", "(single,stored,3)")
+	call("'{single}', '[5:5]={4}', 'c'", "(single,stored,4)")
+	for arguments, want := range map[string]string{
+		"'{single}', '{5,6}', 'd'": "one number", "'{single}', NULL, 'd'": "one number", "'{{single}}', '{5}', 'd'": "one number",
+		"'{single}', '{0}', 'd'": "at least 1", "'{single}', '{NULL}', 'd'": "at least 1",
+		"'{NULL}', '{5}', 'd'": "a conversation has", "ARRAY[repeat('x', 256)], '{5}', 'd'": "a conversation has",
+		"'{single}', '{5}', NULL": "a message ID has", "'{single}', '{5}', ''": "a message ID has",
+	} {
+		_, err := r.db.Exec("SELECT msglog_append_many(" + arguments + ", '')")
+		r.failsWith(err, want)
+	}
+	writer, _ := r.begin("SELECT msglog_append_many('{single}', '{5}', 'd', '')")
+	writer.refuses("read(left($1, 0) || 'single', 0)", "has written")
+	isolated, _ := r.begin("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+	_, err := isolated.q.Query("SELECT msglog_append_many('{single}', '{6}', 'e', '')")
+	r.failsWith(err, "READ COMMITTED")
+}
+
 func (r sqlRoom) fanOutBesideLock() {
 	r.begin("SELECT msglog_append('member77', 1, 'hung', '')")
 	var waiting string

@@ -1,20 +1,15 @@
 package msglog_test
 
 import (
-	"context"
 	"database/sql"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/lib/pq"
 
-	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testdb"
@@ -45,6 +40,25 @@ func TestSQLFunctions(t *testing.T) {
 		_, err := db.Exec(functionsFile(t))
 		must(t, err)
 	}
+	testSQLCalls(t, source, db)
+	for name, test := range map[string]func(sqlRoom){
+		"long lists":                                  sqlRoom.longLists,
+		"few calls wait for a hung writer":            sqlRoom.fewWait,
+		"foreign tables":                              sqlRoom.foreignTables,
+		"the owner's schema and grace":                sqlRoom.ownerSchema,
+		"read-only callers":                           sqlRoom.readOnly,
+		"an upgrade from 0.6.0":                       sqlRoom.upgrade,
+		"triggers that use another schema":            sqlRoom.triggers,
+		"another schema":                              sqlRoom.otherSchema,
+		"added columns":                               sqlRoom.addedColumns,
+		"races of batches, purges and release 0.11.0": sqlRoom.racesWithBatches,
+	} {
+		t.Run(name, func(t *testing.T) { test(sqlRoom{t, source, db, db}) })
+	}
+}
+
+// testSQLCalls runs the tests that need only the functions and the table in the connection's path.
+func testSQLCalls(t *testing.T, source string, db *sql.DB) {
 	for name, test := range map[string]func(sqlRoom){
 		"duplicates":                        sqlRoom.duplicates,
 		"an absent number is voided":        sqlRoom.absentNumber,
@@ -60,17 +74,11 @@ func TestSQLFunctions(t *testing.T) {
 		"following many":                    sqlRoom.followMany,
 		"following many beside locks":       sqlRoom.followManyBesideLocks,
 		"unread counts up to a limit":       sqlRoom.unreadUpTo,
-		"long lists":                        sqlRoom.longLists,
 		"a purge in SQL":                    sqlRoom.purgeInSQL,
 		"latest messages":                   sqlRoom.latest,
-		"few calls wait for a hung writer":  sqlRoom.fewWait,
-		"foreign tables":                    sqlRoom.foreignTables,
-		"the owner's schema and grace":      sqlRoom.ownerSchema,
-		"read-only callers":                 sqlRoom.readOnly,
-		"an upgrade from 0.6.0":             sqlRoom.upgrade,
-		"triggers that use another schema":  sqlRoom.triggers,
+		"a void below the floor":            sqlRoom.voidBelowTheFloor,
+		"one room in arrays":                sqlRoom.oneRoomInArrays,
 		"bad arguments":                     sqlRoom.badArguments,
-		"another schema":                    sqlRoom.otherSchema,
 		"races with the Go package":         sqlRoom.races,
 	} {
 		t.Run(name, func(t *testing.T) { test(sqlRoom{t, source, db, db}) })
@@ -267,6 +275,16 @@ func (r sqlRoom) purge() {
 	r.sees("before($1, 5)", "purged [] 4")
 }
 
+// A slow reader has inserted void 5 after a purge through 9.
+func (r sqlRoom) voidBelowTheFloor() {
+	_, err := r.db.Exec("INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES ($1, 0, 9, 0), ($1, 5, 5, 0)", r.Name())
+	must(r, err)
+	r.append(6, "late", "", "taken")
+	r.yields("(SELECT outcome FROM msglog_append_many(ARRAY[$1], '{6}', 'late', ''))", "(taken)", r.Name())
+	r.yields("(SELECT outcome FROM msglog_append_many(ARRAY[$1, $1 || 'other'], '{6,1}', 'late', ''))", "(taken) (stored)", r.Name())
+	r.store(10)
+}
+
 // Every call returns while the writer hangs, so none of them keeps a connection.
 func (r sqlRoom) hungWriter() {
 	hung, tx := r.begin("SELECT 1")
@@ -334,91 +352,4 @@ func (r sqlRoom) otherSchema() {
 	var seq int64
 	must(r, r.db.QueryRow("SELECT seq FROM inboxes.msglog_tail($1)", r.Name()).Scan(&seq))
 	r.sees("read($1, 0)", "[] 0")
-}
-
-// jumpyCounter abandons some numbers, and sometimes a long run of them.
-type jumpyCounter struct{ calls, last atomic.Int64 }
-
-func (c *jumpyCounter) Alloc(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
-	step := int64(1)
-	switch calls := c.calls.Add(1); {
-	case calls%23 == 0:
-		step = 100
-	case calls%5 == 0:
-		step = 2
-	}
-	return client.Result{First: c.last.Add(step), Count: 1}, nil
-}
-
-// With almost no grace, readers and writers of both kinds keep racing for the same numbers.
-func (r sqlRoom) races() {
-	const writers, each = 4, 50
-	ctx, cancel := context.WithTimeout(r.Context(), logtest.Timeout)
-	defer cancel()
-	numbers := &jumpyCounter{}
-	log := r.goLog(numbers)
-	send := func(viaGo bool, id string) (outcome string, err error) {
-		if viaGo {
-			// An append gives up after 16 taken numbers, which is possible here.
-			_, err := log.Append(ctx, r.Name(), id, nil)
-			if err != nil && strings.Contains(err.Error(), "were all taken") {
-				return "taken", nil
-			}
-			return "stored", err
-		}
-		number, _ := numbers.Alloc(ctx, client.Key{})
-		for outcome = "wait"; outcome == "wait" && err == nil; {
-			outcome, _, err = r.try(number.First, id, "")
-		}
-		return outcome, err
-	}
-	var running sync.WaitGroup
-	for w := range writers {
-		running.Go(func() {
-			for i := 0; i < each && ctx.Err() == nil; {
-				outcome, err := send(w == 0, fmt.Sprint(w, "/", i))
-				if err != nil {
-					r.Error(err)
-					cancel()
-				}
-				if outcome != "taken" {
-					i++
-				}
-			}
-		})
-	}
-	seen := make([][]int64, 4)
-	for reader := range seen {
-		running.Go(func() {
-			for p := (sqlPage{}); len(seen[reader]) < writers*each && ctx.Err() == nil; {
-				var err error
-				switch reader {
-				case 0:
-					var page msglog.Page
-					page, err = log.Read(ctx, r.Name(), p.cursor, 7)
-					p = sqlPage{cursor: page.Cursor}
-					for _, m := range page.Messages {
-						p.numbers = append(p.numbers, m.Seq)
-					}
-				case 1:
-					p, err = r.page(fmt.Sprintf("follow($1, %d, %d, 0, 7)", p.cursor, numbers.last.Load()))
-				default:
-					p, err = r.page(fmt.Sprintf("read($1, %d, 7)", p.cursor))
-				}
-				if err != nil {
-					r.Error(err)
-					cancel()
-				}
-				seen[reader] = append(seen[reader], p.numbers...)
-			}
-		})
-	}
-	running.Wait()
-	var stored []int64
-	must(r, r.db.QueryRow("SELECT array_agg(seq ORDER BY seq) FROM messages WHERE conversation = $1 AND message_id IS NOT NULL", r.Name()).Scan(pq.Array(&stored)))
-	for reader, got := range seen {
-		if !slices.Equal(got, stored) || len(stored) != writers*each {
-			r.Errorf("reader %d got %v of %v", reader, got, stored)
-		}
-	}
 }

@@ -29,8 +29,8 @@ func BenchmarkAppend(b *testing.B) {
 	_, err = db.Exec("CREATE TABLE counters (conversation TEXT PRIMARY KEY, seq BIGINT NOT NULL)")
 	must(b, err)
 	body := []byte(strings.Repeat("x", 200))
-	logIn := func(space string) func(context.Context, string, string) error {
-		messages, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: space})
+	logIn := func(space string, share bool) func(context.Context, string, string) error {
+		messages, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: space, ShareTransactions: share})
 		must(b, err)
 		_, err = db.Exec(messages.Schema())
 		must(b, err)
@@ -44,21 +44,37 @@ func BenchmarkAppend(b *testing.B) {
 		append func(ctx context.Context, room, id string) error
 	}{
 		{"counter-row", func(ctx context.Context, room, id string) error { return appendWithCounterRow(ctx, db, room, id, body) }},
-		{"msglog", logIn("conv")},
-		{"msglog-exact", logIn("exact")},
+		{"msglog", logIn("conv", false)},
+		{"msglog-exact", logIn("exact", false)},
+		{"msglog-exact-sharing", logIn("exact", true)},
 	}
-	for _, load := range []struct{ writers, rooms int64 }{{16, 1}, {256, 1}, {16, 10_000}, {256, 10_000}} {
+	for _, load := range []struct {
+		writers, rooms int64
+		// duplicates makes every hundredth message repeat the ID of a stored one, which seqsvr does not remember.
+		duplicates bool
+	}{{1, 1, false}, {16, 1, false}, {512, 1, false}, {16, 10_000, false}, {512, 10_000, false}, {512, 10_000, true}} {
 		writers, rooms := load.writers, load.rooms
 		for _, system := range systems {
-			b.Run(fmt.Sprintf("rooms=%d/writers=%d/%s", rooms, writers, system.name), func(b *testing.B) {
+			if load.duplicates && system.name == "counter-row" {
+				continue // It reports a duplicate as an error.
+			}
+			b.Run(fmt.Sprintf("rooms=%d/writers=%d/duplicates=%v/%s", rooms, writers, load.duplicates, system.name), func(b *testing.B) {
 				prefix, latencies := rand.Text(), make([]time.Duration, b.N)
+				if load.duplicates {
+					_, err := db.Exec(`INSERT INTO messages SELECT $1 || 'old' || i, 1, 1, 0, 'old', $2 FROM generate_series(0, $3::int, 100) i`, prefix, body, b.N)
+					must(b, err)
+					b.ResetTimer()
+				}
 				var next atomic.Int64
 				var running sync.WaitGroup
 				for range writers {
 					running.Go(func() {
 						for i := next.Add(1) - 1; i < int64(b.N); i = next.Add(1) - 1 {
-							start := time.Now()
-							if err := system.append(b.Context(), fmt.Sprint(prefix, i%rooms), rand.Text()); err != nil {
+							start, room, id := time.Now(), fmt.Sprint(prefix, i%rooms), rand.Text()
+							if load.duplicates && i%100 == 0 {
+								room, id = fmt.Sprint(prefix, "old", i), "old"
+							}
+							if err := system.append(b.Context(), room, id); err != nil {
 								b.Error(err)
 								return
 							}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -80,6 +81,42 @@ func (a *afterAlloc) Alloc(ctx context.Context, key client.Key, opts ...client.C
 	return r, err
 }
 
+// faultyCommits is a driver.Connector that injects a fault before a commit.
+type faultyCommits struct {
+	driver driver.Driver
+	source string
+	next   atomic.Pointer[func()]
+}
+
+func (c *faultyCommits) Driver() driver.Driver { return c.driver }
+
+func (c *faultyCommits) Connect(context.Context) (driver.Conn, error) {
+	conn, err := c.driver.Open(c.source)
+	return faultyConn{conn, c}, err
+}
+
+type faultyConn struct {
+	driver.Conn
+	commits *faultyCommits
+}
+
+func (c faultyConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
+	tx, err := c.Conn.(driver.ConnBeginTx).BeginTx(ctx, opts)
+	return faultyTx{tx, c.commits}, err
+}
+
+type faultyTx struct {
+	driver.Tx
+	commits *faultyCommits
+}
+
+func (tx faultyTx) Commit() error {
+	if fault := tx.commits.next.Swap(nil); fault != nil {
+		(*fault)()
+	}
+	return tx.Tx.Commit()
+}
+
 // serveApp serves HTTP on the inherited listener. Each request appends a message and may name a
 // fault to inject.
 func serveApp(config string) error {
@@ -88,6 +125,11 @@ func serveApp(config string) error {
 		return err
 	}
 	db, dbErr := sql.Open(cfg.Database.Driver, cfg.Database.Source)
+	commits := &faultyCommits{source: cfg.Database.Source}
+	if dbErr == nil && cfg.Database.Share {
+		commits.driver = db.Driver()
+		db = sql.OpenDB(commits)
+	}
 	numbers, dialErr := client.Dial(context.Background(), cfg.Servers)
 	ln, err := net.FileListener(os.NewFile(3, "listener"))
 	if err := cmp.Or(dbErr, dialErr, err); err != nil {
@@ -112,16 +154,28 @@ func serveApp(config string) error {
 				}
 			}
 		}}
-		messages, err := msglog.New(db, msglog.Config{Dialect: cfg.Database.Dialect, Numbers: allocator, Space: table, Table: table, Grace: grace})
+		messages, err := msglog.New(db, msglog.Config{Dialect: cfg.Database.Dialect, Numbers: allocator, Space: table, Table: table, Grace: grace, ShareTransactions: cfg.Database.Share})
 		if err != nil {
 			log.Fatal(err)
 		}
-		receipt, err := messages.AppendWith(r.Context(), room, id, []byte(id), func(*sql.Tx, int64) error {
+		beforeCommit := func() {
 			if dieAt("killed before the commit"); fault == "slow commit" {
 				time.Sleep(2 * grace)
 			}
-			return nil
-		})
+		}
+		var receipt msglog.Receipt
+		if cfg.Database.Share {
+			// A callback would keep the append out of the batches. The fault hits the process's next commit instead.
+			if strings.HasSuffix(fault, "commit") {
+				commits.next.Store(&beforeCommit)
+			}
+			receipt, err = messages.Append(r.Context(), room, id, []byte(id))
+		} else {
+			receipt, err = messages.AppendWith(r.Context(), room, id, []byte(id), func(*sql.Tx, int64) error {
+				beforeCommit()
+				return nil
+			})
+		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
@@ -257,8 +311,15 @@ func withoutFence(dialect msglog.Dialect, schema string) string {
 // keep opening it at its end and paging backwards. The test delays and kills writers.
 // Halfway through, it also kills an AllocSvr and erases its memory.
 func TestEveryReaderSeesEveryAcknowledgedMessageOnce(t *testing.T) {
-	const devices, messagesEach = 3, 24
+	t.Run("alone", func(t *testing.T) { testReadersUnderFaults(t, false, 3) })
+	// More devices make more appends meet in a batch.
+	t.Run("sharing", func(t *testing.T) { testReadersUnderFaults(t, true, 6) })
+}
+
+func testReadersUnderFaults(t *testing.T, share bool, devices int) {
+	const messagesEach = 24
 	onEachDatabase(t, func(t *testing.T, d database) {
+		d.Share = share
 		ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 		defer cancel()
 		db, seqsvr := d.Open(t), startSeqsvr(t, 1, 2)

@@ -77,7 +77,7 @@ func run(database, server string, out io.Writer) error {
 	defer numbers.Close()
 
 	space := conversationSpace(numbers)
-	messages, err := msglog.New(db, msglog.Config{Dialect: dialect, Numbers: numbers, Space: space, Table: "example_messages"})
+	messages, err := msglog.New(db, msglog.Config{Dialect: dialect, Numbers: numbers, Space: space, Table: "example_messages", ShareTransactions: true})
 	if err != nil {
 		return err
 	}

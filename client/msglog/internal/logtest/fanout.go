@@ -3,13 +3,9 @@ package logtest
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,73 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/client/msglog"
 )
-
-// counter is a driver.Connector that counts statements. Its connections hide the driver's optional
-// interfaces, so database/sql prepares every statement.
-type counter struct {
-	driver       driver.Driver
-	source       string
-	statements   atomic.Int64
-	texts        sync.Map
-	transactions gauge
-	// failing makes every statement fail.
-	failing atomic.Bool
-	// reads counts the statements that select rows of the table.
-	reads atomic.Int64
-	// commits makes every commit wait while it is locked.
-	commits sync.RWMutex
-}
-
-func (c *counter) Driver() driver.Driver { return c.driver }
-
-func (c *counter) Connect(context.Context) (driver.Conn, error) {
-	conn, err := c.driver.Open(c.source)
-	return countedConn{conn, c}, err
-}
-
-type countedConn struct {
-	driver.Conn
-	counter *counter
-}
-
-func (c countedConn) Prepare(query string) (driver.Stmt, error) {
-	c.counter.statements.Add(1)
-	c.counter.texts.Store(query, true)
-	if strings.HasPrefix(query, "SELECT") && strings.Contains(query, "last_seq") {
-		c.counter.reads.Add(1)
-	}
-	if c.counter.failing.Load() {
-		return nil, errors.New("the database is down")
-	}
-	return c.Conn.Prepare(query)
-}
-
-func (c countedConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
-	c.counter.statements.Add(3) // the isolation level, BEGIN, and COMMIT or ROLLBACK
-	tx, err := c.Conn.(driver.ConnBeginTx).BeginTx(ctx, opts)
-	if err != nil {
-		return nil, err
-	}
-	c.counter.transactions.add(1)
-	return countedTx{tx, c.counter}, nil
-}
-
-type countedTx struct {
-	driver.Tx
-	counter *counter
-}
-
-func (tx countedTx) Commit() error {
-	defer tx.counter.transactions.add(-1)
-	tx.counter.commits.RLock()
-	defer tx.counter.commits.RUnlock()
-	return tx.Tx.Commit()
-}
-
-func (tx countedTx) Rollback() error {
-	defer tx.counter.transactions.add(-1)
-	return tx.Tx.Rollback()
-}
 
 func (d Database) fanOutStatements(t *testing.T) {
 	counted := &counter{driver: d.Open(t).Driver(), source: d.Source}

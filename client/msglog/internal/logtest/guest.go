@@ -99,28 +99,3 @@ func (d Database) blockedInboxes(t *testing.T) {
 		t.Errorf("void attempts held %d of %d connections", most, pool)
 	}
 }
-
-// gauge counts open transactions.
-type gauge struct {
-	mu                sync.Mutex
-	open, most, total int
-}
-
-func (g *gauge) add(change int) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.open += change
-	g.most, g.total = max(g.most, g.open), g.total+max(change, 0)
-}
-
-func (g *gauge) begun() int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.total
-}
-
-func (g *gauge) peak() int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.most
-}

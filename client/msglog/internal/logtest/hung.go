@@ -4,7 +4,6 @@ import (
 	"database/sql"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -113,8 +112,7 @@ func (d Database) hangFanOut(g *gateway, members int) (commit func()) {
 	writer := &counter{driver: g.counted.driver, source: d.Source}
 	db := sql.OpenDB(writer)
 	g.Cleanup(func() { db.Close() })
-	writer.commits.Lock()
-	resume := sync.OnceFunc(writer.commits.Unlock)
+	resume := writer.commits.hold(1)
 	g.Cleanup(resume)
 	inboxes := make([]string, members)
 	for i := range inboxes {

@@ -4,6 +4,7 @@ package logtest
 
 import (
 	"database/sql"
+	"strings"
 	"testing"
 	"time"
 
@@ -20,6 +21,8 @@ var must = testenv.Must
 type Database struct {
 	Dialect        msglog.Dialect
 	Driver, Source string
+	// Share is the Logs' Config.ShareTransactions.
+	Share bool
 }
 
 // Open returns a new pool, which is closed when the test ends.
@@ -33,7 +36,7 @@ func (d Database) Open(t testing.TB) *sql.DB {
 
 // newLog returns a Log on the table that Run has created.
 func (d Database) newLog(t testing.TB, db *sql.DB, numbers msglog.Allocator, grace time.Duration) *msglog.Log {
-	log, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: numbers, Grace: grace})
+	log, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: numbers, Grace: grace, ShareTransactions: d.Share})
 	must(t, err)
 	return log
 }
@@ -45,17 +48,9 @@ func Run(t *testing.T, d Database) {
 		_, err := db.Exec(d.newLog(t, db, nil, 0).Schema())
 		must(t, err)
 	}
-	t.Run("a hung writer stalls only its room", d.hungWriter)
-	t.Run("a backlog wastes no number", d.backlog)
-	t.Run("a wide backlog waits without numbers", d.wideBacklog)
-	t.Run("a stalled key stalls only its room", d.stalledKey)
-	t.Run("fan-out takes few statements", d.fanOutStatements)
-	t.Run("fan-out handles each inbox's state", d.fanOutStates)
-	t.Run("fan-out reaches the inboxes of healthy Sets", d.fanOutBesideADeadSet)
-	t.Run("fan-out without a deadline uses the client's budget", d.fanOutWithinBudget)
+	d.runWrites(t)
 	t.Run("lists of any length share few statement texts", d.statementTexts)
 	t.Run("void attempts take a part of the pool", d.blockedInboxes)
-	t.Run("the connection keeps its lock wait", d.lockWaitIsRestored)
 	t.Run("one query follows many conversations", d.followMany)
 	t.Run("a new vacancy is voided before old locked ones", d.latestVacancyComesFirst)
 	t.Run("a gateway delivers in order and falls idle", d.gatewayDelivers)
@@ -68,9 +63,45 @@ func Run(t *testing.T, d Database) {
 	t.Run("a huge fan-out hangs within the grace period", func(t *testing.T) { d.hugeHungFanOut(t, time.Hour) })
 	t.Run("a huge fan-out hangs beyond the grace period", func(t *testing.T) { d.hugeHungFanOut(t, time.Second) })
 	t.Run("a gateway voids the numbers of many dead writers", d.manyDeadWriters)
+	d.runCases(t, db)
+
+	d.Share = true
+	t.Run("sharing", func(t *testing.T) {
+		d.recreateTable(t, db, nil)
+		d.runWrites(t)
+		d.runBatches(t)
+	})
+	t.Run("added columns", d.addedColumns)
+}
+
+// runWrites runs the tests of appends that apply with and without shared transactions.
+func (d Database) runWrites(t *testing.T) {
+	t.Run("a hung writer stalls only its room", d.hungWriter)
+	t.Run("a backlog wastes no number", d.backlog)
+	t.Run("a wide backlog waits without numbers", d.wideBacklog)
+	t.Run("a stalled key stalls only its room", d.stalledKey)
+	t.Run("fan-out takes few statements", d.fanOutStatements)
+	t.Run("fan-out handles each inbox's state", d.fanOutStates)
+	t.Run("fan-out reaches the inboxes of healthy Sets", d.fanOutBesideADeadSet)
+	t.Run("fan-out without a deadline uses the client's budget", d.fanOutWithinBudget)
+	t.Run("the connection keeps its lock wait", d.lockWaitIsRestored)
+	t.Run("only shared statements lack the caller's values", d.callersValues)
+}
+
+func (d Database) runCases(t *testing.T, db *sql.DB) {
 	for name, test := range cases {
 		t.Run(name, func(t *testing.T) {
-			test(room{t, db, msglog.Config{Dialect: d.Dialect, Grace: 20 * time.Millisecond}})
+			test(room{t, db, msglog.Config{Dialect: d.Dialect, Grace: 20 * time.Millisecond, ShareTransactions: d.Share}})
 		})
+	}
+}
+
+// recreateTable replaces the table with an empty one that has further columns.
+func (d Database) recreateTable(t *testing.T, db *sql.DB, columns []string) {
+	const keys = "PRIMARY KEY"
+	schema := strings.Replace(d.newLog(t, db, nil, 0).Schema(), keys, strings.Join(append(columns, keys), ", "), 1)
+	for _, statement := range []string{"DROP TABLE IF EXISTS outbox", "DROP TABLE messages", schema} {
+		_, err := db.Exec(statement)
+		must(t, err)
 	}
 }

@@ -247,4 +247,7 @@ func (d Database) lockWaitIsRestored(t *testing.T) {
 		must(t, err)
 		check(db.QueryRow(statements[1]))
 	}
+	_, err = log.Append(t.Context(), "settings", "b", nil)
+	must(t, err)
+	check(db.QueryRow(statements[1]))
 }

@@ -1,0 +1,213 @@
+package logtest
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"math"
+	"runtime/pprof"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+)
+
+// This file has the harness of the tests in sharing.go and isolation.go.
+
+// batches forces appends into shared transactions, and counts those. Its conversations belong to one test.
+type batches struct {
+	*testing.T
+	d       Database
+	ctx     context.Context
+	counted *counter
+	db      *sql.DB
+	// grace is that of the writers. By default it is so long that they never give up on a batch.
+	grace time.Duration
+	// label marks the test's goroutines, and prefix begins the names of its conversations.
+	label, prefix string
+}
+
+var batchTests atomic.Int64
+
+func (d Database) startBatches(t *testing.T) *batches {
+	b := &batches{T: t, d: d, counted: &counter{driver: d.Open(t).Driver(), source: d.Source}, grace: time.Hour}
+	b.label = fmt.Sprintf("batch%d-", batchTests.Add(1))
+	b.prefix = b.label
+	b.db = sql.OpenDB(b.counted)
+	t.Cleanup(func() { b.db.Close() })
+	t.Cleanup(func() {
+		testenv.Eventually(t, Timeout, "the log's goroutines have ended", func() bool { return b.goroutines("/msglog.") == 0 })
+	})
+	ctx, cancel := context.WithTimeout(pprof.WithLabels(t.Context(), pprof.Labels("test", b.label)), Timeout)
+	t.Cleanup(cancel)
+	pprof.SetGoroutineLabels(ctx)
+	b.ctx = ctx
+	return b
+}
+
+// goroutines counts the test's goroutines that have a function on their stack.
+func (b *batches) goroutines(function string) (n int) {
+	var profile strings.Builder
+	must(b, pprof.Lookup("goroutine").WriteTo(&profile, 1))
+	_, stacks, _ := strings.Cut(profile.String(), "\n")
+	for stack := range strings.SplitSeq(stacks, "\n\n") {
+		if strings.Contains(stack, strconv.Quote(b.label)) && strings.Contains(stack, function) {
+			count, err := strconv.Atoi(strings.Fields(stack)[0])
+			must(b, err)
+			n += count
+		}
+	}
+	return n
+}
+
+// members counts the calls that wait for their batches.
+func (b *batches) members() int { return b.goroutines("(*Log).writeShared+") }
+
+// awaitMembers waits until at least n calls have joined a batch.
+func (b *batches) awaitMembers(n int) {
+	b.Helper()
+	testenv.Eventually(b, Timeout, fmt.Sprint(n, " calls wait for a batch"), func() bool {
+		return b.members() >= n && b.goroutines("(*Log).joinBatch+") == 0
+	})
+}
+
+// hold closes a gate for the next n goroutines, at most until the test ends.
+func (b *batches) hold(g *gate, n int) (release func()) {
+	release = g.hold(n)
+	b.Cleanup(release)
+	return release
+}
+
+func (b *batches) awaitHeld(g *gate, n int) {
+	b.Helper()
+	testenv.Eventually(b, Timeout, fmt.Sprint(n, " transactions are held"), func() bool { return g.holding() == n })
+}
+
+// together keeps transactions from beginning until the n calls that start makes have joined a batch.
+func (b *batches) together(n int, start func()) {
+	b.Helper()
+	release := b.hold(&b.counted.begins, math.MaxInt)
+	start()
+	b.awaitMembers(n)
+	release()
+}
+
+// limitPool limits the connections, and returns how many appends the log then admits without sharing.
+func (b *batches) limitPool() int {
+	const connections = 8 // This is also the fixed limit on SQLite.
+	b.db.SetMaxOpenConns(connections)
+	return connections
+}
+
+func (b *batches) room(name any) string { return fmt.Sprint(b.prefix, name) }
+
+func (b *batches) log(numbers msglog.Allocator) *msglog.Log {
+	return b.d.newLog(b, b.db, numbers, b.grace)
+}
+
+// call is an append that runs in a goroutine of its own. Its body is its ID, unless the test says otherwise.
+type call struct {
+	room, id string
+	body     []byte
+	cancel   context.CancelFunc
+	done     chan struct{}
+	receipt  msglog.Receipt
+	err      error
+}
+
+// start begins an append whose allocator returns the given numbers in order.
+func (b *batches) start(room any, id string, numbers ...int64) *call {
+	return b.startWith(b.log((*script)(&numbers)), room, id, []byte(id))
+}
+
+func (b *batches) startWith(log *msglog.Log, room any, id string, body []byte) *call {
+	ctx, cancel := context.WithCancel(b.ctx)
+	c := &call{room: b.room(room), id: id, body: body, cancel: cancel, done: make(chan struct{})}
+	go func() {
+		defer close(c.done)
+		c.receipt, c.err = log.Append(ctx, c.room, id, body)
+	}()
+	return c
+}
+
+// startQuiet begins the first append of n conversations.
+func (b *batches) startQuiet(n int) (calls []*call) {
+	for i := range n {
+		calls = append(calls, b.start(i, fmt.Sprint("m", i), 1))
+	}
+	return calls
+}
+
+func (b *batches) returns(c *call, want msglog.Receipt) {
+	b.Helper()
+	<-c.done
+	if c.err != nil || c.receipt != want {
+		b.Fatalf("%s in %s: got %+v, %v; want %+v", c.id, c.room, c.receipt, c.err, want)
+	}
+}
+
+// stored checks that each call has stored the first message of its conversation.
+func (b *batches) stored(calls ...*call) {
+	b.Helper()
+	for _, c := range calls {
+		b.returns(c, msglog.Receipt{Seq: 1})
+		b.hasRows(c.room, fmt.Sprintf("1:%s=%s", c.id, c.body))
+	}
+}
+
+// hasRows waits until a conversation has the given rows, which are written as "1:id=body 2:void".
+func (b *batches) hasRows(room, want string) {
+	b.Helper()
+	testenv.EventuallySucceeds(b, Timeout, func() error {
+		if got := b.rows(room); got != want {
+			return fmt.Errorf("%s has the rows %q, want %q", room, got, want)
+		}
+		return nil
+	})
+}
+
+func (b *batches) rows(room string) string {
+	found, err := b.db.Query("SELECT seq, message_id, body FROM messages WHERE conversation = '" + room + "' ORDER BY seq")
+	must(b, err)
+	defer found.Close()
+	var all []string
+	for found.Next() {
+		var seq int64
+		var id sql.NullString
+		var body []byte
+		must(b, found.Scan(&seq, &id, &body))
+		if id.Valid {
+			all = append(all, fmt.Sprintf("%d:%s=%s", seq, id.String, body))
+		} else {
+			all = append(all, fmt.Sprint(seq, ":void"))
+		}
+	}
+	must(b, found.Err())
+	return strings.Join(all, " ")
+}
+
+// insertVoid adds a row that covers the numbers from seq to last, without the fence's checks.
+func (b *batches) insertVoid(room any, seq, last int64) {
+	_, err := b.db.Exec(fmt.Sprintf("INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES ('%s', %d, %d, 0)", b.room(room), seq, last))
+	must(b, err)
+}
+
+// reads checks what a reader gets from the start of a conversation.
+func (b *batches) reads(room any, want string) {
+	b.Helper()
+	page, err := b.log(nil).Read(b.ctx, b.room(room), 0, msglog.MaxLimit)
+	if err != nil || labels(page) != want {
+		b.Errorf("a reader of %v got %q, %v; want %q", room, labels(page), err, want)
+	}
+}
+
+func (b *batches) tookTransactions(most int) {
+	b.Helper()
+	if n := b.counted.transactions.begun(); n > most {
+		b.Errorf("%d transactions, want at most %d", n, most)
+	}
+}
