@@ -42,11 +42,13 @@ type group struct {
 	wrap func(*raft.InmemTransport) raft.Transport
 	// likeTCP makes requests time out, and heartbeats bypass the other requests, as in production.
 	likeTCP bool
-	mu      sync.Mutex
-	nodes   map[string]*Node
-	trs     map[string]*raft.InmemTransport
-	wires   map[string]*wire
-	disks   map[string]durable.Storage
+	// roundTrip delays entries and heartbeats.
+	roundTrip time.Duration
+	mu        sync.Mutex
+	nodes     map[string]*Node
+	trs       map[string]*raft.InmemTransport
+	wires     map[string]*wire
+	disks     map[string]durable.Storage
 	// nodes that are partitioned from all others
 	cut    map[string]bool
 	allocs []*alloc

@@ -49,6 +49,7 @@ var (
 
 	descLogPending = storeDesc("log_sync_pending_seconds", "How long the current write to the Raft log has taken; 0 if there is none.")
 	descRoundTrip  = storeDesc("peer_round_trip_seconds", "Typical time of a heartbeat to a follower. Only the leader exports it.", "peer")
+	descOverlap    = storeDesc("commits_overlap", "1 while this store leads and may have two commits in flight, because its network takes about as long as the disks, or longer.")
 	descElections  = storeDesc("elections_total", "Elections in which this store has voted, for itself or for another.")
 
 	descBackupAge      = storeDesc("backup_age_seconds", "Age of this store's newest scheduled backup.")
@@ -163,6 +164,11 @@ func (n *Node) collectSpeeds(ch chan<- prometheus.Metric) {
 	speeds.Writes.Collect(ch)
 	ch <- prometheus.MustNewConstMetric(descLogPending, prometheus.GaugeValue, speeds.Disk.Pending.Seconds())
 	ch <- prometheus.MustNewConstMetric(descElections, prometheus.CounterValue, float64(speeds.Elections))
+	overlap := 0.0
+	if speeds.Overlapping {
+		overlap = 1
+	}
+	ch <- prometheus.MustNewConstMetric(descOverlap, prometheus.GaugeValue, overlap)
 	for peer, roundTrip := range speeds.RoundTrips {
 		ch <- prometheus.MustNewConstMetric(descRoundTrip, prometheus.GaugeValue, roundTrip.Seconds(), peer)
 	}

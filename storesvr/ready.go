@@ -84,6 +84,9 @@ func (n *Node) Leading() (bool, uint64) {
 	return n.leader.Leading() != nil, n.group.Status().Term
 }
 
+// CommitsOverlap reports whether this node leads, and may have two commits in flight.
+func (n *Node) CommitsOverlap() bool { return n.group.Speeds().Overlapping }
+
 // Inspect calls f with this node's applied state and blocks further applies until f returns. f must
 // not modify or retain the state. Tests use Inspect to compare replicas; the read is not
 // linearizable.

@@ -63,9 +63,14 @@ func (d *slowDisk) Set(key, value []byte) error {
 
 // onSlowDisks runs three stores whose disks are fast until the test slows them.
 func onSlowDisks(t *testing.T, play func(t *testing.T, g *group, disks map[string]*slowDisk)) {
+	atDistance(t, 0, play)
+}
+
+// atDistance is like onSlowDisks for stores that are a round trip apart.
+func atDistance(t *testing.T, roundTrip time.Duration, play func(t *testing.T, g *group, disks map[string]*slowDisk)) {
 	testenv.Bubble(t, func(t *testing.T) {
 		g := emptyGroup(t, 3, nil)
-		g.likeTCP = true
+		g.likeTCP, g.roundTrip = true, roundTrip
 		disks := map[string]*slowDisk{}
 		for id, st := range g.disks {
 			disks[id] = &slowDisk{LogStore: st.Log, StableStore: st.Stable, changed: notify.NewSignal()}

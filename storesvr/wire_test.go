@@ -83,6 +83,7 @@ func (w *wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.Ap
 	if err := w.connect(to); err != nil {
 		return err
 	}
+	time.Sleep(w.g.roundTrip)
 	if w.g.likeTCP && quorum.IsHeartbeat(q) {
 		return w.sendHeartbeat(string(id), q, r)
 	}
@@ -125,7 +126,11 @@ func (w *wire) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (r
 	if err := w.connect(to); err != nil {
 		return nil, err
 	}
-	return w.Transport.AppendEntriesPipeline(id, to)
+	p, err := w.Transport.AppendEntriesPipeline(id, to)
+	if err != nil || w.g.roundTrip == 0 {
+		return p, err
+	}
+	return delayPipeline(p, w.g.roundTrip), nil
 }
 
 func (w *wire) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {

@@ -47,6 +47,8 @@ type Cluster struct {
 	fileCounts statefile.Counts
 	// streamed counts the batches that were answered over a commit stream.
 	streamed atomic.Int64
+	// overlapCrashes counts the leaders that crashed while their commits overlapped.
+	overlapCrashes atomic.Int64
 	// These count the faults of losesData that have begun and ended.
 	dataLossesBegun, dataLossesEnded atomic.Int64
 

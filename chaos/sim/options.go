@@ -181,8 +181,8 @@ type Report struct {
 }
 
 // pathCounts tells how often a run took production's optional paths; see statefile.Counts and
-// Cluster.streamed.
-type pathCounts struct{ readAhead, checkpoints, flushes, streamed int64 }
+// the counters of Cluster.
+type pathCounts struct{ readAhead, checkpoints, flushes, streamed, overlapCrashes int64 }
 
 // OK reports whether the run had no violations.
 func (r *Report) OK() bool { return len(r.Violations) == 0 }

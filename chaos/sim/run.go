@@ -222,6 +222,8 @@ func (c *Cluster) stopAndCheck(rep *Report) {
 		checkpoints: c.fileCounts.Checkpoints.Load(),
 		flushes:     c.fileCounts.Flushes.Load(),
 		streamed:    c.streamed.Load(),
+
+		overlapCrashes: c.overlapCrashes.Load(),
 	}
 	rep.NumbersLost, rep.ExactKeys = verdict.NumbersLost, verdict.ExactKeys
 	rep.Unserved = map[string]time.Duration{}

@@ -69,3 +69,17 @@ func TestSlowDisksAndDistantNodesMakeProgress(t *testing.T) {
 		})
 	}
 }
+
+func TestGuaranteesHoldWhenLeadersCrashWithTwoCommitsInFlight(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	opt := Options{
+		Faults: Faults{"kill-leader": 2, "lost-writes": 1}, speeds: speeds{writeMax: 4 * ms, roundTripMin: 20 * ms, roundTripMax: 30 * ms},
+		ExactKeys: 8, Rate: 40, WithID: 0.5, Duration: 40 * time.Second, GapMin: 5 * time.Second, GapMax: 7 * time.Second,
+	}
+	runSeeds(t, opt, 2, func(t *testing.T, rep Report) {
+		if rep.paths.overlapCrashes < 2 {
+			t.Errorf("only %d leaders crashed while their commits overlapped: %v", rep.paths.overlapCrashes, rep.Faults)
+		}
+	})
+}

@@ -121,6 +121,9 @@ func raftAddr(id string) string { return id + ":7101" }
 // crashStore kills a store as kill -9 does. Its completed writes remain on disk.
 func (c *Cluster) crashStore(id string, silent bool) {
 	c.endStore(id, func(h *storeHost) {
+		if h.node.CommitsOverlap() {
+			c.overlapCrashes.Add(1)
+		}
 		c.net.Kill(h.proc, silent)
 		close(h.died)
 		h.node.Kill()

@@ -125,9 +125,9 @@ func (l *Leader) roundLimit() (batches, ops int) {
 
 // commitRound commits batches as one log entry, and returns their replies once it is applied. Any
 // reply that cannot be matched to its batch makes the outcome of all unknown.
-func (l *Leader) commitRound(batches []combiner.Batch) ([]state.Reply, error) {
+func (l *Leader) commitRound(batches []combiner.Batch, proposed func()) ([]state.Reply, error) {
 	if len(batches) == 1 && l.group.ClusterVersion() < state.RoundVersion {
-		rep, err := l.group.ProposeEncoded(l.ctx, batches[0].Data)
+		rep, err := l.group.ProposeInOrder(l.ctx, batches[0].Data, proposed)
 		return []state.Reply{rep}, err
 	}
 	round, err := l.newRound()
@@ -139,7 +139,7 @@ func (l *Leader) commitRound(batches []combiner.Batch) ([]state.Reply, error) {
 		encoded[i] = b.Data
 		size += len(b.Data)
 	}
-	rep, err := l.group.ProposeEncoded(l.ctx, codec.EncodeRound(make([]byte, 0, size), round, encoded))
+	rep, err := l.group.ProposeInOrder(l.ctx, codec.EncodeRound(make([]byte, 0, size), round, encoded), proposed)
 	if err == nil && len(rep.Batches) != len(batches) {
 		err = &raftnode.UnknownOutcomeError{Err: fmt.Errorf("the round was refused: %v", rep.Refusal)}
 	}

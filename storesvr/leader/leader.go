@@ -115,7 +115,7 @@ func New(ctx context.Context, cfg Config, g *raftnode.Group) *Leader {
 		cfg: cfg, ctx: ctx, log: cfg.Logger, group: g, changed: cfg.Changed, streams: notify.NewInFlight(),
 		streamsN: make(chan struct{}, streamsMax), executes: make(chan struct{}, executesMax),
 	}
-	l.combiner = combiner.New(l.commitRound, l.roundLimit)
+	l.combiner = combiner.New(l.commitRound, l.roundLimit, g.MayOverlap)
 	return l
 }
 

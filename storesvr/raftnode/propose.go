@@ -66,12 +66,19 @@ func (c *calls) Propose(ctx context.Context, cmd state.Command) (state.Reply, er
 // ProposeEncoded is like Propose for a command that is already encoded. The caller must not
 // reuse the slice.
 func (c *calls) ProposeEncoded(ctx context.Context, data []byte) (state.Reply, error) {
+	return c.ProposeInOrder(ctx, data, func() {})
+}
+
+// ProposeInOrder is like ProposeEncoded, and calls queued once a later proposal can no longer overtake this
+// one. It may fail without that call. If it stops waiting for Raft, the call may come after it has returned.
+func (c *calls) ProposeInOrder(ctx context.Context, data []byte, queued func()) (state.Reply, error) {
 	if err := c.admit(data); err != nil {
 		return state.Reply{}, err
 	}
 	var rep state.Reply
 	err := c.await(ctx, func() error {
 		f := c.raft.Apply(data, enqueueTimeout)
+		queued()
 		if err := f.Error(); err != nil {
 			return proposalError(err)
 		}

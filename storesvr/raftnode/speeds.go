@@ -3,6 +3,7 @@ package raftnode
 import (
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/seqsvr/seqsvr/storesvr/internal/logwriter"
@@ -19,6 +20,8 @@ type Speeds struct {
 	RoundTrip time.Duration
 	// Outpaced is set on a leader whose followers have been much faster for some seconds.
 	Outpaced bool
+	// Overlapping is set on a leader that may have two commits in flight.
+	Overlapping bool
 	// Elections counts those in which this node has voted, for itself or for another.
 	Elections uint64
 }
@@ -34,6 +37,7 @@ func (g *Group) Speeds() Speeds {
 	}
 	members := g.servers()
 	s.Outpaced = g.writer.Followers().AreFaster(g.raft.CurrentTerm(), members)
+	s.Overlapping = g.writer.Overlap().InEffect(g.raft.CurrentTerm())
 	s.RoundTrips = map[string]time.Duration{}
 	for _, m := range members {
 		if roundTrip := g.writer.Followers().RoundTrip(m.ID); roundTrip > 0 {
@@ -42,4 +46,16 @@ func (g *Group) Speeds() Speeds {
 		}
 	}
 	return s
+}
+
+// MayOverlap reports whether the leader should begin its next commit before the previous one has ended.
+func (g *Group) MayOverlap() bool {
+	return g.writer.Overlap().Decide(g.raft.CurrentTerm(), func() (answering []raft.ServerID, voters int) {
+		for _, m := range g.Members() {
+			if m.Voter {
+				voters++
+			}
+		}
+		return g.answeringVoters(), voters
+	})
 }

@@ -4,6 +4,8 @@
 // A commit costs about the same for one key as for a thousand, so throughput depends on how many
 // callers share it. This is the only place on the commit path where a caller waits for other
 // callers.
+//
+// Commits are normally serial. Where the network takes as long as the disk, two overlap (overlap.go).
 package combiner
 
 import (
@@ -39,16 +41,21 @@ type Batch struct {
 	Done func(state.Reply, error)
 }
 
-// Commit proposes batches in order and returns one reply for each.
-type Commit func([]Batch) ([]state.Reply, error)
+// Commit proposes batches in order and returns one reply for each. It should call proposed as soon as
+// a later proposal can no longer overtake this one.
+type Commit func(round []Batch, proposed func()) ([]state.Reply, error)
 
-// Combiner merges queued batches into one commit at a time. It runs a goroutine only while busy.
+// Combiner merges queued batches into commits. It runs a goroutine only while busy.
 type Combiner struct {
-	commit Commit
-	limit  func() (batches, ops int)
+	commit   Commit
+	limit    func() (batches, ops int)
+	overlaps func() bool
 	// full is signaled when enough callers are queued to start the next commit without further
 	// delay.
 	full chan struct{}
+	// newest and previous are the last two commits that were launched, or nil. They may have ended. Only the
+	// running goroutine uses these fields, and the next one inherits them.
+	newest, previous *flight
 
 	mu      sync.Mutex
 	queue   []Batch
@@ -63,15 +70,17 @@ type Combiner struct {
 	// one may wait longer.
 	shortWaitsLeft int
 	waitsLong      bool
+	// fastest is about the shortest time that a recent overlapping commit took, or 0 before the first.
+	fastest time.Duration
 }
 
 // New returns a Combiner. The limit function returns how many batches and operations one commit can
-// hold.
-func New(commit Commit, limit func() (batches, ops int)) *Combiner {
-	return &Combiner{commit: commit, limit: limit, full: make(chan struct{}, 1)}
+// hold, and overlaps reports whether the next commit may begin before the previous one has ended.
+func New(commit Commit, limit func() (batches, ops int), overlaps func() bool) *Combiner {
+	return &Combiner{commit: commit, limit: limit, overlaps: overlaps, full: make(chan struct{}, 1)}
 }
 
-// Add queues a batch and returns at once. Batches are committed in the order of these calls.
+// Add queues a batch and returns at once. Batches are committed and answered in the order of these calls.
 func (c *Combiner) Add(b Batch) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,16 +96,30 @@ func (c *Combiner) Add(b Batch) {
 }
 
 func (c *Combiner) run() {
-	for round := c.gather(); len(round) > 0; round = c.gather() {
-		began := time.Now()
-		replies, err := c.commit(round)
-		c.expect(round, time.Since(began))
-		for i, b := range round {
-			if err != nil {
-				b.Done(state.Reply{}, err)
-			} else {
-				b.Done(replies[i], nil)
-			}
+	for {
+		overlap := c.overlaps()
+		c.awaitTurn(overlap)
+		round := c.gather()
+		switch {
+		case len(round) == 0:
+			return
+		case overlap:
+			c.launch(round)
+		default:
+			began := time.Now()
+			replies, err := c.commit(round, func() {})
+			c.expect(round, time.Since(began))
+			answer(round, replies, err)
+		}
+	}
+}
+
+func answer(round []Batch, replies []state.Reply, err error) {
+	for i, b := range round {
+		if err != nil {
+			b.Done(state.Reply{}, err)
+		} else {
+			b.Done(replies[i], nil)
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 const commitTime = 2 * time.Millisecond
 
 func echo(seen func([]Batch)) Commit {
-	return func(round []Batch) (replies []state.Reply, err error) {
+	return func(round []Batch, _ func()) (replies []state.Reply, err error) {
 		seen(round)
 		time.Sleep(commitTime)
 		for _, b := range round {
@@ -29,6 +29,8 @@ func echo(seen func([]Batch)) Commit {
 
 func limit(batches, ops int) func() (int, int) { return func() (int, int) { return batches, ops } }
 
+func never() bool { return false }
+
 func TestBusyCallersShareCommitsAndLoneCallerDoesNotWait(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		const callers, calls = 32, 50
@@ -37,7 +39,7 @@ func TestBusyCallersShareCommitsAndLoneCallerDoesNotWait(t *testing.T) {
 			if commits.Add(1) <= calls {
 				shared.Add(int32(len(round)))
 			}
-		}), limit(100, 4096))
+		}), limit(100, 4096), never)
 		call := func(id byte) time.Duration {
 			began, done := time.Now(), make(chan state.Reply, 1)
 			c.Add(Batch{Data: []byte{id}, Ops: 1, Callers: 1, Done: func(rep state.Reply, _ error) { done <- rep }})
@@ -67,7 +69,7 @@ func TestBusyCallersShareCommitsAndLoneCallerDoesNotWait(t *testing.T) {
 
 func TestOneLargeBatchDoesNotDelayTheNextCaller(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		c := New(echo(func([]Batch) {}), limit(100, 4096))
+		c := New(echo(func([]Batch) {}), limit(100, 4096), never)
 		for _, callers := range []int{1, 20, 1} {
 			began, done := time.Now(), make(chan struct{})
 			c.Add(Batch{Data: []byte{0}, Ops: callers, Callers: callers, Done: func(state.Reply, error) { close(done) }})
@@ -87,7 +89,7 @@ func TestCombinedCommitsPreserveBatchOrderAndRespectSizeLimits(t *testing.T) {
 				ids = append(ids, b.Data...)
 			}
 			rounds = append(rounds, string(ids))
-		}), limit(3, 10))
+		}), limit(3, 10), never)
 		var wg sync.WaitGroup
 		for i, ops := range []int{1, 1, 1, 1, 6, 4, 1, 10} {
 			wg.Add(1)
@@ -103,7 +105,7 @@ func TestCombinedCommitsPreserveBatchOrderAndRespectSizeLimits(t *testing.T) {
 
 func TestCommitErrorIsReportedToEveryBatch(t *testing.T) {
 	lost, got := errors.New("leadership lost"), make(chan error, 2)
-	c := New(func([]Batch) ([]state.Reply, error) { return nil, lost }, limit(10, 10))
+	c := New(func([]Batch, func()) ([]state.Reply, error) { return nil, lost }, limit(10, 10), never)
 	for range 2 {
 		c.Add(Batch{Done: func(_ state.Reply, err error) { got <- err }})
 	}
@@ -113,11 +115,11 @@ func TestCommitErrorIsReportedToEveryBatch(t *testing.T) {
 }
 
 func slowCommits(took time.Duration, seen func(round []Batch)) *Combiner {
-	return New(func(round []Batch) ([]state.Reply, error) {
+	return New(func(round []Batch, _ func()) ([]state.Reply, error) {
 		seen(round)
 		time.Sleep(took)
 		return make([]state.Reply, len(round)), nil
-	}, limit(1000, 4096))
+	}, limit(1000, 4096), never)
 }
 
 func timeCall(c *Combiner) time.Duration {

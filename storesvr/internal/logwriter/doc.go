@@ -39,7 +39,8 @@
 //
 // Writer measures its writes, and rewrites the log's summary when it is idle, so that a bad disk
 // shows without traffic. Transport measures the followers. An acknowledgment that it holds back for
-// long proves that the follower is faster than the leader (followers.go).
+// long proves that the follower is faster than the leader (followers.go). The same measurements
+// decide whether the leader has two commits in flight (overlap.go).
 //
 // # Assumptions about hashicorp/raft
 //
@@ -49,6 +50,7 @@
 //   - It stores only the three values of a vote, and the vote's term before its candidate.
 //   - Only replies to requests with entries, and to snapshots, count towards a commit.
 //   - Only its main loop appends, and a configuration takes effect after its StoreLogs.
+//   - Entries get their indexes in the order in which the calls of Apply have returned.
 //   - Entries stay unchanged after StoreLogs has returned.
 //   - Every election but a transfer begins with a pre-vote.
 //   - A heartbeat is a request with four zero fields (quorum.IsHeartbeat).

@@ -40,6 +40,13 @@ type Followers struct {
 type follower struct {
 	// roundTrip measures heartbeats, which need no disk, and appends the requests with entries.
 	roundTrip, appends latency.Estimate
+	// distance is the shortest round trip of the heartbeats that the follower has answered.
+	heartbeats int
+	distance   time.Duration
+	// quickestAppend is the shortest request with entries since the last check of Overlap. If there has
+	// been none, it keeps its earlier value.
+	appendsSinceCheck int
+	quickestAppend    time.Duration
 	// acknowledged is the last entry that the follower has stored, and took how long that request took.
 	acknowledged uint64
 	took         time.Duration
@@ -67,8 +74,20 @@ func (f *Followers) update(id raft.ServerID, term uint64, change func(*follower)
 	change(f.byID[id])
 }
 
+func (p *follower) noteHeartbeat(took time.Duration) {
+	p.roundTrip.Add(took)
+	if p.heartbeats == 0 || took < p.distance {
+		p.distance = took
+	}
+	p.heartbeats++
+}
+
 func (p *follower) acknowledge(index uint64, took time.Duration) {
 	p.appends.Add(took)
+	if p.appendsSinceCheck == 0 || took < p.quickestAppend {
+		p.quickestAppend = took
+	}
+	p.appendsSinceCheck++
 	p.acknowledged, p.took, p.acknowledgedAt = index, took, time.Now()
 }
 

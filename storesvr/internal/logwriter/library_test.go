@@ -330,3 +330,19 @@ func TestLibraryWakesAFollowerWhoseHeartbeatTimeoutFalls(t *testing.T) {
 		}
 	})
 }
+
+func TestLibraryAppendsEntriesInTheOrderOfApply(t *testing.T) {
+	onRealNode(t, func(t *testing.T, n *realNode) {
+		n.lead(t)
+		var futures []raft.ApplyFuture
+		for range 200 {
+			futures = append(futures, n.Apply(nil, 0))
+		}
+		for i, f := range futures {
+			must(t, f.Error())
+			if f.Index() != futures[0].Index()+uint64(i) {
+				t.Fatalf("proposal %d has index %d, and the first has %d", i, f.Index(), futures[0].Index())
+			}
+		}
+	})
+}

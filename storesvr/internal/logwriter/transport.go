@@ -176,7 +176,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *ra
 		return err
 	}
 	if quorum.IsHeartbeat(q) {
-		t.writer.followers.update(id, q.Term, func(p *follower) { p.roundTrip.Add(time.Since(sent)) })
+		t.writer.followers.update(id, q.Term, func(p *follower) { p.noteHeartbeat(time.Since(sent)) })
 		return nil
 	}
 	return t.hold(id, q, r, sent, t.closed)
