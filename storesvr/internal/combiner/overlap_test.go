@@ -221,3 +221,22 @@ func TestOverlapShortensTheWaitOfCallersOnASchedule(t *testing.T) {
 		}
 	})
 }
+
+func TestOverlappingRoundDoesNotWaitForTheCallersOfSerialRounds(t *testing.T) {
+	script(t, func(s *scripted) {
+		s.overlap.Store(false)
+		for _, name := range []string{"x", "y"} {
+			s.Add(Batch{Data: []byte(name), Ops: 64, Callers: 64, Done: func(state.Reply, error) {}})
+			time.Sleep(time.Second)
+			s.round(name).outcome <- nil
+			synctest.Wait()
+		}
+		s.overlap.Store(true)
+		s.Add(Batch{Data: []byte("a"), Ops: 64, Callers: 64, Done: func(state.Reply, error) {}})
+		s.round("a").proposed()
+		s.add("b")
+		s.expect("begin x", "begin y", "begin a", "begin b")
+		s.round("a").outcome <- nil
+		s.round("b").outcome <- nil
+	})
+}

@@ -21,6 +21,8 @@ type counter struct {
 	failing atomic.Bool
 	// reads counts the statements that select rows of the table.
 	reads atomic.Int64
+	// sharedInserts counts the statements that insert the messages of several calls.
+	sharedInserts atomic.Int64
 	// These gates come before a transaction, the insert of messages, and a commit.
 	begins, inserts, commits gate
 	// losesReply makes the next commit report an error although it has succeeded.
@@ -50,6 +52,9 @@ func (c countedConn) Prepare(query string) (driver.Stmt, error) {
 		c.counter.reads.Add(1)
 	}
 	if strings.HasPrefix(query, "INSERT") && strings.Contains(query, "body") {
+		if strings.Contains(query, "column5") {
+			c.counter.sharedInserts.Add(1)
+		}
 		c.counter.inserts.pass()
 	}
 	if c.counter.failing.Load() {

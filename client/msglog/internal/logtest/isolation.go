@@ -122,6 +122,9 @@ func (b *batches) refusedConversation() {
 	b.hasRows(late[0].room, "1:void 1000:a=a 1001:b=b")
 	// The batch is repeated once. Number 501 is refused alone, and both calls store their new numbers.
 	b.tookTransactions(2 + 1 + 2)
+	if n := b.counted.sharedInserts.Load(); n != 2 {
+		b.Errorf("the other calls' rows were inserted %d times, want 2", n)
+	}
 }
 
 // A slow reader has inserted void 5 after a purge through 9.
@@ -232,13 +235,26 @@ func (b *batches) allCancelled() {
 		for _, c := range calls {
 			b.abandon(c)
 		}
-		next := b.start("next", "a", 1) // It must not join the cancelled batch.
 		release()
-		b.stored(next)
 		for _, c := range calls {
 			b.hasRows(c.room, "1:void")
 		}
 	}
+}
+
+// A batch loses its only member while it waits for the only connection. The next call must not join it.
+func (b *batches) cancelledWhileWaiting() {
+	b.db.SetMaxOpenConns(1)
+	log := b.log(newNumbers(b.T))
+	b.stored(b.startWith(log, "first", "a", nil)) // This checks the table, which needs the connection.
+	hung, release := b.hangBatches(1)
+	cancelled := b.startWith(log, "cancelled", "a", nil)
+	b.awaitMembers(2)
+	b.abandon(cancelled)
+	next := b.startWith(log, "next", "a", nil)
+	b.awaitMembers(2)
+	release()
+	b.stored(hung[0], next)
 }
 
 // hangBatches starts n batches of one row each, which stop before their commits.

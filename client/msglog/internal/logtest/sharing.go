@@ -39,6 +39,7 @@ func (d Database) runBatches(t *testing.T) {
 		"a call is cancelled before the insert":      (*batches).cancelledBeforeInsert,
 		"a call is cancelled before the commit":      (*batches).cancelledBeforeCommit,
 		"a cancelled call is left out of the repeat": (*batches).cancelledBeforeRepeat,
+		"a waiting batch is cancelled":               (*batches).cancelledWhileWaiting,
 		"all calls are cancelled":                    (*batches).allCancelled,
 		"appends continue beside hung batches":       (*batches).besideHungBatches,
 		"hung batches take a limited number":         (*batches).hungBatchesAreLimited,
@@ -181,10 +182,24 @@ func (b *batches) otherWritesGoAlone() {
 	log := b.log(numbers)
 	_, err := numbers.Alloc(b.ctx, client.Name("conv", b.room("repeat")), client.WithRequestIDText("a"))
 	must(b, err)
+	// This call's first number is taken, and it gets the second once the batch is open.
+	b.insertVoid("retry", 1, 1)
+	var allocations gate
+	var last atomic.Int64
+	resume := b.hold(&allocations, 1)
+	retry := b.startWith(b.log(allocFunc(func(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
+		if last.Add(1) > 1 {
+			allocations.pass()
+		}
+		return client.Result{First: last.Load(), Count: 1}, nil
+	})), "retry", "a", nil)
+	b.awaitHeld(&allocations, 1)
 	release := b.hold(&b.counted.begins, 1)
 	waiting := b.start("waiting", "a", 1)
 	b.awaitHeld(&b.counted.begins, 1)
 
+	resume()
+	b.returns(retry, msglog.Receipt{Seq: 2})
 	b.stored(b.startWith(log, "repeat", "a", nil), b.startWith(log, "large", "a", bytes.Repeat([]byte("x"), 8<<10+1)))
 	_, err = log.AppendWith(b.ctx, b.room("callback"), "a", nil, func(*sql.Tx, int64) error { return nil })
 	must(b, err)
