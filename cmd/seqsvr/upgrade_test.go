@@ -91,7 +91,7 @@ func TestDevServesDataFromEarlierReleases(t *testing.T) {
 				for _, k := range []client.Key{client.UID(9), client.Name("conv", "lost")} {
 					want := 1
 					// In the fixture of version 8, the release that wrote it also reports a single gap.
-					if (name == "format5-version6-killed" || name == "format5-version7-killed") && k.Text() == "lost" {
+					if strings.HasSuffix(name, "killed") && slices.Contains([]int{6, 7, 10}, version) && k.Text() == "lost" {
 						want = 2 // A parcel carried its reservation to the machine that was lost at the end.
 					}
 					if gaps, err := c.Gaps(ctx, k); err != nil || len(gaps) != want || gaps[0].From != 1 {
@@ -177,6 +177,38 @@ func TestCountersUnderGrantsContinueAfterUpgrade(t *testing.T) {
 		for i, r := range results {
 			if r.Err != nil || r.First != 10101 || r.Discontinuity == nil {
 				t.Fatalf("%s: %v continues with %+v, want 10101 after a gap", name, requests[i].Key, r)
+			}
+		}
+	}
+}
+
+// The restore had a margin of a million, and a file with active at 5, idle at 3 and younger at 2.
+func TestExemptSpacesStayWithoutMarginAfterUpgrade(t *testing.T) {
+	testenv.Slow(t)
+	const margin = 1_000_000
+	spaces := append(terms.DefaultSpaces(),
+		terms.Space{ID: 3, Name: "chat", Kind: terms.KindName, Exact: true}, terms.Space{ID: 4, Name: "rooms", Kind: terms.KindName})
+	for _, name := range fixtures.Names(t, "*-exempt") {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		cl, err := cluster.Start(cluster.Options{Dir: fixtures.Extract(t, name), Stores: 1, Allocs: 1, Spaces: spaces})
+		noError(t, err)
+		defer cl.Kill()
+		noError(t, cl.WaitReady(ctx))
+		c, err := client.Dial(ctx, cl.Addrs())
+		noError(t, err)
+		defer c.Close()
+		for space, next := range map[string]map[string]int64{
+			// The two numbers that chat issued after the restore are only in raft.wal.
+			"chat":  {"active": 8, "idle": 4, "younger": 3, "new": 1},
+			"rooms": {"active": 6, "idle": 4, "younger": 3, "new": 1},
+			// The backup has the end of the key's first reserved range, which is 10.
+			"conv": {"idle": margin + 11, "new": margin + 1},
+		} {
+			for key, want := range next {
+				if r, err := c.Alloc(ctx, client.Name(space, key)); err != nil || r.First != want {
+					t.Errorf("%s: %s in %s continues with %+v, want %d: %v", name, key, space, r, want, err)
+				}
 			}
 		}
 	}
@@ -290,5 +322,21 @@ func TestBackupOfClusterVersion9KeepsItsDroppedSpace(t *testing.T) {
 		if file == "backup.s1" && !slices.ContainsFunc(summary.Meta.Spaces(), isDroppedInbox) {
 			t.Errorf("%s has the spaces %+v, want inbox as a dropped space", file, summary.Meta.Spaces())
 		}
+	}
+}
+
+func TestBackupOfClusterVersion10KeepsItsExemptSpaces(t *testing.T) {
+	released, err := os.ReadFile(filepath.Join(fixtures.Extract(t, "format5-version10-exempt"), "backup"))
+	noError(t, err)
+	idle := map[string]int64{}
+	summary, err := backup.Read(bytes.NewReader(released), func(c backup.Counter) error {
+		if key, err := c.Space.NameKey("idle"); err == nil && c.Key == key {
+			idle[c.Space.Name] = int64(c.Most)
+		}
+		return nil
+	})
+	noError(t, err)
+	if exempt := summary.Meta.Recovery.Exempt; len(exempt) != 2 || idle["chat"] != 3 || idle["rooms"] != 3 || idle["conv"] < 1_000_003 {
+		t.Errorf("the exempt spaces are %v and the idle keys stand at %v, want a margin only in conv", exempt, idle)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/fixtures"
@@ -252,5 +253,21 @@ func TestFixtureOfClusterVersion7HasGrants(t *testing.T) {
 	}
 	if grants == 0 {
 		t.Error("no section has a grant")
+	}
+}
+
+func TestFixturesOfClusterVersion10HaveTheirNewestEntriesOnlyInTheWAL(t *testing.T) {
+	for _, name := range []string{"format5-version10-killed", "format5-version10-exempt"} {
+		for _, dir := range storeDirs(t, name) {
+			whole, err := Verify(dir)
+			noError(t, err)
+			db, err := raftboltdb.NewBoltStore(filepath.Join(dir, files.RaftFile))
+			noError(t, err)
+			inRaftDB := db.GetLog(whole.LogLast, &raft.Log{})
+			noError(t, db.Close())
+			if whole.Identity.Format != 5 || !errors.Is(inRaftDB, raft.ErrLogNotFound) {
+				t.Errorf("%s has format %d, and raft.db answers %v for its last entry", dir, whole.Identity.Format, inRaftDB)
+			}
+		}
 	}
 }

@@ -47,6 +47,15 @@ var statSources = sync.OnceValue(func() error {
 	})
 })
 
+// Repository returns the files of the repository. It finds them from the test's first directory, because
+// a build with -trimpath does not record where its sources are.
+func Repository(t testing.TB) fs.FS {
+	t.Helper()
+	root, err := repositoryRoot()
+	Must(t, err)
+	return os.DirFS(root)
+}
+
 // repositoryRoot returns the root in the form PACKAGE/../.., which must not be cleaned: the test
 // cache ignores a path unless it begins with the directory of the test's module, and some tests are
 // in nested modules.
