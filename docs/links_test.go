@@ -104,13 +104,17 @@ func TestDocumentationPagesReferencedInCodeExist(t *testing.T) {
 	}
 }
 
-func TestBothREADMEsListEveryPage(t *testing.T) {
+func TestBothREADMEsLeadToAnIndexOfEveryPage(t *testing.T) {
+	const index = "docs/README.md"
 	for _, readme := range []string{"README.md", "docs/README.zh-CN.md"} {
-		targets := links(readme, read(t, readme))
-		for _, page := range files(t, ".md") {
-			if strings.HasPrefix(page, "docs/") && page != readme && !slices.Contains(targets, page) {
-				t.Errorf("%s does not link to %s", readme, page)
-			}
+		if !slices.Contains(links(readme, read(t, readme)), index) {
+			t.Errorf("%s does not link to %s", readme, index)
+		}
+	}
+	targets := links(index, read(t, index))
+	for _, page := range files(t, ".md") {
+		if strings.HasPrefix(page, "docs/") && page != index && !slices.Contains(targets, page) {
+			t.Errorf("%s does not link to %s", index, page)
 		}
 	}
 }

@@ -42,7 +42,7 @@ func (p *page) next() string {
 	return strings.TrimSpace(block)
 }
 
-// The pages come in the order of the README's table.
+// The pages come in the order of the manual's index.
 func TestReaderOfTheManualContinuesImportedConversations(t *testing.T) {
 	testenv.NeedPrograms(t, "curl", "redis-server", "redis-cli", "psql", "mariadb", "openssl")
 	isolated(t, func(n *network) {
