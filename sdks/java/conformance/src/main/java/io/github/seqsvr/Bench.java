@@ -1,6 +1,7 @@
 package io.github.seqsvr;
 
 import com.sun.management.OperatingSystemMXBean;
+import java.lang.management.CompilationMXBean;
 import java.lang.management.ManagementFactory;
 import java.util.ArrayList;
 import java.util.List;
@@ -13,6 +14,9 @@ import java.util.stream.IntStream;
 
 /** Runs one loop for each caller, and counts the calls that end after the warm-up. */
 final class Bench {
+    private static final double IDLE_COMPILER_SHARE = 0.02;
+    private static final long WARM_UP_LIMIT_SECONDS = 40;
+
     private final Json command;
     private final List<String> keys;
     private final LongAdder numbers = new LongAdder();
@@ -61,7 +65,7 @@ final class Bench {
 
     private Map<String, Object> measure() {
         OperatingSystemMXBean system = ManagementFactory.getPlatformMXBean(OperatingSystemMXBean.class);
-        pause(command.number("warmup_ms"));
+        warmUp(command.number("warmup_ms"));
         numbers.reset();
         long started = System.nanoTime();
         long cpu = system.getProcessCpuTime();
@@ -73,6 +77,21 @@ final class Bench {
         running = false;
         loops.forEach(CompletableFuture::join);
         return result;
+    }
+
+    /**
+     * Repeats the warm-up until the just-in-time compiler is nearly idle. It compiles for tens of thousands
+     * of calls, and would otherwise take most of a lone caller's CPU time.
+     */
+    private static void warmUp(long millis) {
+        CompilationMXBean compiler = ManagementFactory.getCompilationMXBean();
+        long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(WARM_UP_LIMIT_SECONDS);
+        long compilingMillis;
+        do {
+            long before = compiler.getTotalCompilationTime();
+            pause(millis);
+            compilingMillis = compiler.getTotalCompilationTime() - before;
+        } while (compilingMillis > millis * IDLE_COMPILER_SHARE && System.nanoTime() - deadline < 0);
     }
 
     private static void pause(long millis) {
