@@ -12,8 +12,9 @@ const (
 	overlappingBatches = 4
 )
 
-type queuedCall struct {
-	names   []string
+// queuedCall has the names of counters, or the rows of messages.
+type queuedCall[Name any] struct {
+	names   []Name
 	numbers []uint64
 	done    chan error
 }
@@ -34,15 +35,15 @@ func coalesceOverlapping(box *sandbox, send bench.Driver) bench.Driver {
 	return coalesceOver(box, overlappingBatches, send)
 }
 
-func coalesceOver(box *sandbox, senders int, send bench.Driver) bench.Driver {
-	queue := make(chan queuedCall, maxCallers)
+func coalesceOver[Name any](box *sandbox, senders int, send func([]Name, []uint64) error) func([]Name, []uint64) error {
+	queue := make(chan queuedCall[Name], maxCallers)
 	box.onClose(func() { close(queue) })
 	slots := make(chan struct{}, senders)
 	go func() {
 		for first := range queue {
 			slots <- struct{}{}
 			runtime.Gosched() // let more calls arrive, so that the batch is larger
-			calls, names := []queuedCall{first}, append([]string(nil), first.names...)
+			calls, names := []queuedCall[Name]{first}, append([]Name(nil), first.names...)
 			for len(queue) > 0 && len(names) < batchTarget {
 				c := <-queue
 				calls, names = append(calls, c), append(names, c.names...)
@@ -63,9 +64,9 @@ func coalesceOver(box *sandbox, senders int, send bench.Driver) bench.Driver {
 			}
 		}
 	}()
-	return func(names []string, numbers []uint64) error {
+	return func(names []Name, numbers []uint64) error {
 		done := make(chan error, 1)
-		queue <- queuedCall{names, numbers, done}
+		queue <- queuedCall[Name]{names, numbers, done}
 		return <-done
 	}
 }

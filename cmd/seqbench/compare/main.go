@@ -31,6 +31,7 @@ type options struct {
 	duration, warmup   time.Duration
 	lossDuration       time.Duration
 	bin, data, out     string
+	functions          string
 	steady             steadyOptions
 	delays             delays
 	// start starts a server.
@@ -60,6 +61,9 @@ func comparisonCommand(o *options) *cobra.Command {
 			if o.runs(steadyWorkload) && !cmd.Flags().Changed("systems") {
 				o.systems = steadySystems
 			}
+			if o.runs(messagesWorkload) && !cmd.Flags().Changed("systems") {
+				o.systems = namesOf(messageSystems)
+			}
 			if err := o.check(); err != nil {
 				return err
 			}
@@ -73,7 +77,7 @@ func comparisonCommand(o *options) *cobra.Command {
 		},
 	}
 	fs := cmd.Flags()
-	fs.StringSliceVar(&o.systems, "systems", systemNames(), "systems to measure")
+	fs.StringSliceVar(&o.systems, "systems", namesOf(systems), "systems to measure; the messages workload has its own: "+strings.Join(namesOf(messageSystems), ", "))
 	fs.StringSliceVar(&o.workloads, "workloads", []string{"warm", "zipf", "chat", "new", killWorkload}, "any of "+strings.Join(workloadNames(), ", "))
 	fs.IntVar(&o.rounds, "rounds", 3, "how often each system is started and measured; steady: how often an empty one is, both before and after the full one, which may be 0")
 	fs.IntVar(&o.callers, "callers", 64, "number of concurrent callers")
@@ -87,6 +91,7 @@ func comparisonCommand(o *options) *cobra.Command {
 	fs.DurationVar(&o.delays.sync, "sync-time", 0, "time added to each fsync and fdatasync of a server")
 	fs.IntVar(&o.users, "users", 5_000_000, "users, users-paced, push: number of uids")
 	fs.DurationVar(&o.lossDuration, "loss-duration", 30*time.Second, "loss: recorded time after the kill")
+	fs.StringVar(&o.functions, "functions", functionsPath, "messages: the file that creates the table and the SQL functions")
 	fs.BoolVar(&o.steady.requestIDs, "request-ids", false, "steady: give each call to seqsvr and Redis a request ID; a full Redis first runs without them")
 	fs.IntVar(&o.steady.names, "names", 10_000_000, "steady: number of names to prefill and use")
 	fs.DurationVar(&o.steady.prefillLimit, "prefill-limit", 20*time.Minute, "steady: time after which a system's prefill is given up")
@@ -139,7 +144,10 @@ func (o *options) check() error {
 	case o.warmup < 0:
 		return cli.Usagef("--warmup %v: want zero or a positive duration", o.warmup)
 	}
-	if err := checkNames("systems", o.systems, systemNames()); err != nil {
+	if o.runs(messagesWorkload) {
+		return o.checkMessages()
+	}
+	if err := checkNames("systems", o.systems, namesOf(systems)); err != nil {
 		return err
 	}
 	if err := o.checkFleet(); err != nil {

@@ -38,6 +38,9 @@ func (r *results) markdown() string {
 	if len(r.withSurge()) > 0 {
 		fmt.Fprintf(&b, "\n## Surge\n\nNumbers per second, at multiples of the capacity.\n\n%s\n", r.SurgeTable())
 	}
+	if r.hasMessages() {
+		r.messageTables(&b)
+	}
 	if r.SteadyNames > 0 {
 		r.steadyTables(&b)
 	}
@@ -110,12 +113,10 @@ func (r *results) KillTable() string {
 			fmt.Fprintf(&b, " | | | %s |\n", notMeasured)
 			continue
 		}
-		var repeated, skipped, undeclared int
-		for _, k := range s.Kills {
-			repeated, skipped, undeclared = repeated+k.Repeated, skipped+k.Skipped, undeclared+k.Undeclared
-		}
+		total := s.killTotals()
 		outage := spreadOf(s.Kills, func(k killResult) float64 { return k.Outage })
-		fmt.Fprintf(&b, " %s | %s | %s | %.2f s (%.2f–%.2f) |\n", commas(repeated), commas(skipped), commas(undeclared), outage.median, outage.low, outage.high)
+		fmt.Fprintf(&b, " %s | %s | %s | %.2f s (%.2f–%.2f) |\n",
+			commas(total.Repeated), commas(total.Skipped), commas(total.Undeclared), outage.median, outage.low, outage.high)
 	}
 	return b.String()
 }

@@ -32,11 +32,17 @@ const (
 type postgresPair struct {
 	box      *sandbox
 	password string
+	settings []string
 	pool     *pgxpool.Pool
 }
 
 func startPostgres(ctx context.Context, box *sandbox) (deployment, error) {
-	p := &postgresPair{box: box, password: rand.Text()}
+	return startPostgresPair(ctx, box)
+}
+
+// startPostgresPair gives both servers the further settings.
+func startPostgresPair(ctx context.Context, box *sandbox, settings ...string) (*postgresPair, error) {
+	p := &postgresPair{box: box, password: rand.Text(), settings: settings}
 	if err := p.createData(); err != nil {
 		return nil, err
 	}
@@ -108,7 +114,8 @@ func (b *sandbox) runAsNobody() error {
 func (p *postgresPair) spawn(node int, role string) error {
 	box, name := p.box, nodeName(node)
 	args := []string{"-D", box.file(name), "-h", loopback, "-p", box.port(node)}
-	for _, setting := range []string{role, "unix_socket_directories=", "shared_buffers=2GB", "max_wal_size=8GB", "wal_retrieve_retry_interval=100ms"} {
+	common := []string{role, "unix_socket_directories=", "shared_buffers=2GB", "max_wal_size=8GB", "wal_retrieve_retry_interval=100ms"}
+	for _, setting := range slices.Concat(common, p.settings) {
 		args = append(args, "-c", setting)
 	}
 	if err := box.spawn(name, "postgres", args...); err != nil {

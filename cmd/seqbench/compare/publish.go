@@ -28,7 +28,7 @@ type part struct {
 	flags, trialFlags string
 }
 
-// The parts must fit into 30 minutes on two cores. They leave out NATS, whose failure timeout is fixed,
+// The parts must fit into 40 minutes on two cores. They leave out NATS, whose failure timeout is fixed,
 // and those with ten million keys leave out the systems that take longest to fill.
 var parts = []part{
 	{
@@ -48,12 +48,12 @@ var parts = []part{
 	},
 	{
 		"short", []string{"seqsvr", "seqsvr-exact", "redis-wait", "etcd", "postgres", "redis", "redis-sync", "segments"},
-		"--workloads warm,chat,new --callers 64 --rounds 1 --duration 2s",
-		"--duration 500ms",
+		"--workloads warm,chat,new --callers 64 --rounds 1 --duration 2s --warmup 1s",
+		"--duration 500ms --warmup 0s",
 	},
 	{
 		"cloud", []string{"seqsvr", "seqsvr-exact", "redis-wait", "etcd", "postgres"},
-		"--workloads chat-paced,chat-ids-paced --callers 64 --rounds 1 --duration 6s --round-trip 2ms --sync-time 2ms --data /dev/shm",
+		"--workloads chat-paced,chat-ids-paced --callers 64 --rounds 1 --duration 6s --warmup 2s --round-trip 2ms --sync-time 2ms --data /dev/shm",
 		"--duration 1s --warmup 0s",
 	},
 	{
@@ -71,13 +71,22 @@ var parts = []part{
 		"--workloads users,users-ids --users 1000000 --callers 256 --clients 200 --rounds 3 --duration 3s --warmup 1s",
 		"--users 20000 --clients 20 --rounds 1 --duration 500ms",
 	},
+	{
+		// The warm-up outlasts the queue of a busy counter row, which is about two seconds long.
+		messagesPart, namesOf(messageSystems),
+		"--workloads messages --callers 512 --rounds 1 --duration 4s --warmup 2s --round-trip 1ms --sync-time 1ms --data /dev/shm",
+		"--callers 64 --duration 1s --warmup 0s",
+	},
 }
 
+// separateParts share no figure with others, so each may come from another machine or build.
+var separateParts = []string{pushPart, surgePart, fleetPart, messagesPart}
+
 const (
-	// These three parts share no figure with others, so each may come from another machine or build.
-	pushPart  = "push"
-	surgePart = "surge"
-	fleetPart = "fleet"
+	messagesPart = "messages"
+	pushPart     = "push"
+	surgePart    = "surge"
+	fleetPart    = "fleet"
 	// sdksPart is measured by scripts/bench-sdks.
 	sdksPart   = "sdks"
 	sdksRounds = 1
@@ -112,9 +121,9 @@ func publishCommand() *cobra.Command {
 READMEs' tables. Run it as root in the repository, on an idle machine.
 
 Each system's result is saved at once, and another run measures only what is
-missing or outdated.
+missing or outdated. If seqsvr is measured again in a part, so are its alternatives.
 Nothing is published until all parts are complete, and from one machine and one build.
-Only the parts push, surge and fleet may each be from another.`,
+Only the parts push, surge, fleet and messages may each be from another.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.check(); err != nil {
@@ -144,7 +153,7 @@ func (o *publishOptions) check() error {
 		return cli.Usagef("--without needs --trial: the published page shows every system")
 	}
 	if len(o.without) > 0 {
-		others := slices.DeleteFunc(systemNames(), func(name string) bool { return system{Name: name}.isSeqsvr() })
+		others := slices.DeleteFunc(namesOf(allSystems()), func(name string) bool { return system{Name: name}.isSeqsvr() })
 		if err := checkNames("without", o.without, others); err != nil {
 			return err
 		}
@@ -210,7 +219,7 @@ func (o *publishOptions) run(ctx context.Context, stdout, progress io.Writer) er
 // checkPrograms finds a missing server before any time is spent, and prints the versions to be measured.
 func (o *publishOptions) checkPrograms(ctx context.Context, progress io.Writer) error {
 	var needed []*systemResults
-	for _, s := range systems {
+	for _, s := range allSystems() {
 		if slices.ContainsFunc(parts, func(p part) bool { return slices.Contains(o.parts, p.name) && slices.Contains(o.systemsOf(p), s.Name) }) {
 			needed = append(needed, &systemResults{system: s})
 		}
@@ -236,12 +245,14 @@ func (o *publishOptions) measure(ctx context.Context, name string, progress io.W
 	if name == sdksPart {
 		return o.measureSDKs(ctx, here, progress)
 	}
-	if o.repeat {
-		if err := os.RemoveAll(filepath.Join(o.out, name)); err != nil { // an older result must not stand in for a failed run
+	p := parts[slices.Index(partNames(), name)]
+	// If seqsvr is measured again, so are its alternatives, because two virtual machines with the same processor
+	// can differ severalfold in speed. An older result must not stand in for a failed run either.
+	if _, err := o.loadResult(p, p.systems[0], here); err != nil || o.repeat {
+		if err := os.RemoveAll(filepath.Join(o.out, name)); err != nil {
 			return err
 		}
 	}
-	p := parts[slices.Index(partNames(), name)]
 	var failures error
 	for _, system := range o.systemsOf(p) {
 		if _, err := o.loadResult(p, system, here); err == nil {
@@ -265,7 +276,8 @@ func (o *publishOptions) measureSystem(ctx context.Context, p part, system strin
 	}
 	defer os.RemoveAll(dir)
 	r := &results{Flags: o.flagsOf(p, system)}
-	cmd := gentleCommand(ctx, self, slices.Concat([]string{"--bin", o.bin, "--data", o.data, "--out", dir}, strings.Fields(r.Flags))...)
+	paths := []string{"--bin", o.bin, "--data", o.data, "--out", dir, "--functions", filepath.Join(o.root, functionsPath)}
+	cmd := gentleCommand(ctx, self, slices.Concat(paths, strings.Fields(r.Flags))...)
 	cmd.Stderr = progress
 	if err := cmd.Run(); err != nil {
 		return err

@@ -8,13 +8,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 )
 
 // figures holds the results of all parts. The templates read its exported fields and methods.
 type figures struct {
-	Inboxes, Conversations, Kills, Short, Cloud, Push, Surge, Fleet *results
-	SDKs                                                            sdkResults
+	Messages, Inboxes, Conversations, Kills, Short, Cloud, Push, Surge, Fleet *results
+	SDKs                                                                      sdkResults
 }
 
 // origin is what must be the same for all published figures.
@@ -129,7 +130,7 @@ func (o *publishOptions) loadFigures() (*figures, error) {
 
 // originOf returns the origin that all results of a part must have. Most parts share that of the first.
 func (o *publishOptions) originOf(p part) (origin, error) {
-	if p.name != pushPart && p.name != surgePart && p.name != fleetPart {
+	if !slices.Contains(separateParts, p.name) {
 		p = parts[0]
 	}
 	var r results
@@ -147,7 +148,7 @@ func (o *publishOptions) originOf(p part) (origin, error) {
 func (f *figures) byPart() map[string]**results {
 	return map[string]**results{
 		"inboxes": &f.Inboxes, "conversations": &f.Conversations, "kills": &f.Kills, "short": &f.Short,
-		"cloud": &f.Cloud, pushPart: &f.Push, surgePart: &f.Surge, fleetPart: &f.Fleet,
+		"cloud": &f.Cloud, pushPart: &f.Push, surgePart: &f.Surge, fleetPart: &f.Fleet, messagesPart: &f.Messages,
 	}
 }
 

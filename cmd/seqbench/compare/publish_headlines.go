@@ -1,29 +1,42 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 )
-
-// A headline is one figure of seqsvr beside the same figure of the peer that does the same work.
-type headline struct{ Own, Peer string }
 
 const (
 	withIDs    = ", with IDs"
 	withoutIDs = ", without IDs"
 )
 
-// headlineOf takes one figure from each of two systems.
-func (r *results) headlineOf(own, peer string, cell func(*systemResults) string) headline {
-	return headline{cell(r.system(own)), cell(r.system(peer))}
+// A headline is a row of the READMEs' table, without its title: a figure of seqsvr, and the same figure of
+// the alternatives that do the same work.
+type headline struct{ English, Chinese string }
+
+// headlineOf takes one figure from each of the systems.
+func (r *results) headlineOf(cell func(*systemResults) string, own string, peers ...string) headline {
+	var english, translated []string
+	for _, name := range peers {
+		peer := r.system(name)
+		if peer.Name == "" { // A trial may leave it out.
+			continue
+		}
+		product := productOf(peer)
+		english = append(english, product.english+" "+cell(peer))
+		translated = append(translated, product.chinese+" "+cell(peer))
+	}
+	first := cell(r.system(own)) + " | "
+	return headline{first + strings.Join(english, "<br>"), chinese.Replace(first + strings.Join(translated, "<br>"))}
 }
 
-// Headlines returns the figures of the READMEs. The peer is Redis with WAIT where seqsvr waits for a
-// replica, and for every failover. It is asynchronous Redis where seqsvr answers from memory.
+// Headlines returns the figures of the READMEs.
 func (f *figures) Headlines() map[string]headline {
 	rate := func(workload string) func(*systemResults) string {
 		return func(s *systemResults) string { return measured(s.Medians[workload].PerSecond) }
+	}
+	stored := func(a application, l messageLoad) headline {
+		return f.Messages.headlineOf(rate(messageCase(a, l)), "seqsvr-log", "counter-row", "counter-shared")
 	}
 	latency := func(s *systemResults) string {
 		median := s.pacedLatency("chat-ids-paced", p50Of)
@@ -32,16 +45,16 @@ func (f *figures) Headlines() map[string]headline {
 		}
 		return median + " ms"
 	}
-	push := func(s *systemResults) string { return figure(cmp.Or(s.Push, &pushResult{}).P50) + " ms" }
+	undeclared := func(s *systemResults) string { return commas(s.killTotals().Undeclared) }
 	outage := func(s *systemResults) string { return seconds(s.outage()) }
 	return map[string]headline{
-		"ExactFleet":     f.Fleet.headlineOf("seqsvr-exact", "redis-wait", rate("users-ids")),
-		"Fleet":          f.Fleet.headlineOf("seqsvr", "redis-async", rate("users")),
-		"Inboxes":        f.Inboxes.headlineOf("seqsvr", "redis-async", rate("users")),
-		"Latency":        f.Cloud.headlineOf("seqsvr-exact", "redis-wait", latency),
-		"Push":           f.Push.headlineOf("seqsvr-exact", "redis-wait", push),
-		"ExactOutage":    f.Kills.headlineOf("seqsvr-exact", "redis-wait", outage),
-		"OrdinaryOutage": f.Kills.headlineOf("seqsvr", "redis-wait", outage),
+		"StoredChatMany": stored(manyServers, chatLoad),
+		"StoredChat":     stored(fewServers, chatLoad),
+		"StoredQuiet":    stored(fewServers, quietLoad),
+		"Undeclared":     f.Kills.headlineOf(undeclared, "seqsvr-exact", "redis-wait", "etcd"),
+		"ExactFleet":     f.Fleet.headlineOf(rate("users-ids"), "seqsvr-exact", "redis-wait"),
+		"Latency":        f.Cloud.headlineOf(latency, "seqsvr-exact", "redis-wait"),
+		"Outage":         f.Kills.headlineOf(outage, "seqsvr-exact", "redis-wait", "etcd"),
 	}
 }
 
@@ -62,6 +75,16 @@ func (s *systemResults) steadyRuns() map[string]steadyResult {
 
 func (s *systemResults) outage() float64 {
 	return spreadOf(s.Kills, func(k killResult) float64 { return k.Outage }).median
+}
+
+// killTotals sums the wrong numbers of all kills.
+func (s *systemResults) killTotals() (total killResult) {
+	for _, k := range s.Kills {
+		total.Repeated += k.Repeated
+		total.Skipped += k.Skipped
+		total.Undeclared += k.Undeclared
+	}
+	return total
 }
 
 func seconds(x float64) string { return fmt.Sprintf("%.2f s", x) }

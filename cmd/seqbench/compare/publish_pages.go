@@ -23,7 +23,7 @@ const (
 //go:embed templates
 var templateFiles embed.FS
 
-var templates = template.Must(template.New("").Funcs(template.FuncMap{"commas": commas, "chinese": chinese.Replace}).ParseFS(templateFiles, "templates/*"))
+var templates = template.Must(template.New("").Funcs(template.FuncMap{"commas": commas}).ParseFS(templateFiles, "templates/*"))
 
 type renderedFile struct{ path, text string }
 
@@ -170,9 +170,9 @@ func (f *figures) SDKTable() string {
 	})
 }
 
-// OtherVersions lists the programs of the parts push, surge and fleet.
+// OtherVersions lists the programs of the parts messages, push, surge and fleet.
 func (f *figures) OtherVersions() string {
-	return strings.Join(versionsOf(slices.Concat(f.Push.Systems, f.Surge.Systems, f.Fleet.Systems)), "\n")
+	return strings.Join(versionsOf(slices.Concat(f.Messages.Systems, f.Push.Systems, f.Surge.Systems, f.Fleet.Systems)), "\n")
 }
 
 // Versions lists the programs of the remaining parts.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"testing/fstest"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 const sdkOutput = "| SDK | Numbers per second |\n|---|--:|\n| go | 15249 |\nPASS\n"
@@ -47,6 +49,7 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 		err = saveSDKs(filepath.Join(root, "dist"), sdkOutput, "seqsvr 0", 3) // The SDKs may be measured with another build.
 	}
 	rates := map[string]float64{"redis": 9000, "redis-wait": 8000, "postgres": 7000, "seqsvr": 6000, "seqsvr-exact": 5000}
+	maps.Copy(rates, map[string]float64{"counter-shared": 4400, "seqsvr-log": 3300, "counter-row": 2200})
 	outages := map[string]float64{"redis": 0.1, "seqsvr-exact": 0.5, "etcd": 1.5}
 	for _, p := range parts {
 		for _, name := range p.systems {
@@ -61,6 +64,13 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 			for _, w := range r.Workloads {
 				s.add(w.Name, sample{PerSecond: rate, P50: 9000 / rate, P99: 2, P999: 3, MissedSchedule: s.Name == "postgres"})
 			}
+			if p.name == messagesPart {
+				for _, a := range applications {
+					for _, l := range a.loads {
+						s.add(messageCase(a, l), sample{PerSecond: rate, P50: 5, P99: 7, CPU: 90, DatabaseCPU: 30})
+					}
+				}
+			}
 			s.Versions, s.Steady = []string{"seqsvr 1"}, &steadyResult{FullRate: rate, RequestIDs: true, Store: &storeResult{Flushes: 2}}
 			if !s.isSeqsvr() {
 				s.Steady.Baseline = &steadyResult{FullRate: 2 * rate}
@@ -69,7 +79,7 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 				s.Versions = []string{"etcd Version: 3.4.23"}
 			}
 			if s.Fault != faultNone {
-				s.Kills = []killResult{{Outage: 3, Repeated: 1}, {Outage: 3, Repeated: 2}}
+				s.Kills = []killResult{{Outage: 3, Repeated: 1}, {Outage: 3, Repeated: 2, Skipped: 5, Undeclared: 4}}
 			}
 			if outage, ok := outages[s.Name]; ok {
 				s.Kills = []killResult{{Outage: outage}}
@@ -115,15 +125,19 @@ func TestPublishedHeadlinesCompareWithThePeerThatDoesTheSameWork(t *testing.T) {
 		}
 		first = contents(t, root, "README.md")
 	}
-	headlines := []string{"| 5,000 | 8,000 |", "| 6,000 | 1,000 |", "| 1.8 ms | 1.1 ms |", "| 6.4 ms | 4.0 ms |", "| 0.50 s | 3.00 s |"}
+	headlines := []string{
+		"| 0 | Redis 4<br>etcd 0 |", "| 5,000 | Redis 8,000 |", "| 1.8 ms | Redis 1.1 ms |", "| 0.50 s | Redis 3.00 s<br>etcd 1.50 s |",
+	}
 	for path, own := range map[string][]string{
-		"README.md":                append(headlines, "# Top\n\n## Performance\n\nEach system", "new keys.\n\n## Limits\n"),
-		"docs/README.zh-CN.md":     append(headlines, ")。\n\n## 限制\n"),
+		"README.md": append(headlines, "# Top\n\n## Performance\n\n| Measurement", "| 3,300 | counter row 2,200<br>shared statements 4,400 |",
+			"these cases: storing in quiet rooms (shared statements); ", ").\n\n## Limits\n"),
+		"docs/README.zh-CN.md":     append(headlines, "| 3,300 | 计数行 2,200<br>合并语句 4,400 |", "）。\n\n## 限制\n"),
 		"dist/surge/comparison.md": {"| seqsvr, exact space | 5,000 | 1,250 |"},
 		surgePath:                  {"WAIT: 100% is 8,000 a second"},
 		pagePath: {
 			"WAIT | 8,000 | 8,000–8,000 | 1.1 | 2.0 |", "| PostgreSQL, 1 standby | fell behind |", "WAIT, without IDs | 16,000 |",
-			"| 2 | 3 | 0 | 0 | 3.00 s", "| Go | 15,200 |\n\n", "| seqsvr, exact space | 6.0 | 6.4 | 50.0 | 5.0 | 2.0 | 300 |",
+			"| Fan-outs, 32 servers | 3,300 | 1,000 | 2,200 | 4,400 |", "| A lone writer | 5.0 (7.0) |", "4 servers | 30.0 (90.0) |",
+			"| 2 | 3 | 5 | 4 | 3.00 s", "| Go | 15,200 |\n\n", "| seqsvr, exact space | 6.0 | 6.4 | 50.0 | 5.0 | 2.0 | 300 |",
 		},
 	} {
 		text := contents(t, root, path)
@@ -213,6 +227,19 @@ func TestNothingIsMeasuredIfAServerIsMissing(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	if code, stderr := publishFrom(t, root, "--parts=kills"); code != cli.ExitFailed || !strings.Contains(stderr, "cannot run") || strings.Contains(stderr, "measuring") {
 		t.Errorf("exit %d: %s", code, stderr)
+	}
+}
+
+// Results of an earlier machine with the same processor must not stand beside new ones.
+func TestAnOutdatedResultOfSeqsvrOutdatesItsAlternatives(t *testing.T) {
+	root, bin := measuredRepository(t, func(string, *results) {}), t.TempDir()
+	testenv.Must(t, os.WriteFile(filepath.Join(bin, "seqsvr"), []byte("#!/bin/sh\necho seqsvr 2\n"), 0o755))
+	// Without a system to measure, only the removal happens.
+	surge := parts[slices.Index(partNames(), surgePart)]
+	o := publishOptions{bin: bin, out: filepath.Join(root, "dist"), without: surge.systems}
+	testenv.Must(t, o.measure(t.Context(), surgePart, io.Discard))
+	if _, err := os.Stat(o.resultPath(surge, "redis-wait")); !os.IsNotExist(err) {
+		t.Errorf("the result of Redis was kept: %v", err)
 	}
 }
 

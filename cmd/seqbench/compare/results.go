@@ -68,7 +68,7 @@ func newResults(o *options) *results {
 			r.Workloads = append(r.Workloads, w)
 		}
 	}
-	for _, s := range systems {
+	for _, s := range allSystems() {
 		if slices.Contains(o.systems, s.Name) {
 			r.Systems = append(r.Systems, &systemResults{system: s, Medians: map[string]sample{}, Samples: map[string][]sample{}})
 		}
@@ -91,13 +91,15 @@ func p99Of(s sample) float64  { return s.P99 }
 func p999Of(s sample) float64 { return s.P999 }
 func cpuOf(s sample) float64  { return s.CPU }
 
+func databaseCPUOf(s sample) float64 { return s.DatabaseCPU }
+
 func (s *systemResults) add(workload string, m sample) {
 	all := append(s.Samples[workload], m)
 	s.Samples[workload] = all
 	median := func(field func(sample) float64) float64 { return spreadOf(all, field).median }
 	summary := sample{
 		PerSecond: median(rateOf), P50: median(p50Of), P99: median(p99Of), P999: median(p999Of), CPU: median(cpuOf),
-		MissedSchedule: m.MissedSchedule || s.Medians[workload].MissedSchedule,
+		DatabaseCPU: median(databaseCPUOf), MissedSchedule: m.MissedSchedule || s.Medians[workload].MissedSchedule,
 	}
 	if m.StoreOperations != nil {
 		summary.StoreOperations = new(median(func(s sample) float64 { return *s.StoreOperations }))

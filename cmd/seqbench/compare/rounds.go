@@ -64,6 +64,15 @@ func compare(ctx context.Context, o *options, stdout, progress io.Writer) error 
 			slices.Reverse(order)
 		}
 	}
+	if o.runs(messagesWorkload) {
+		order := slices.Clone(installed)
+		for round := 1; round <= o.rounds; round++ {
+			for _, s := range order {
+				step(fmt.Sprintf("%s, round %d", s.Name, round), func(log func(string)) error { return s.runMessages(ctx, o, round, log) })
+			}
+			slices.Reverse(order)
+		}
+	}
 	if o.runs(steadyWorkload) {
 		for _, s := range installed {
 			step(s.Name+", steady", func(log func(string)) error { return s.runSteady(ctx, o, log) })

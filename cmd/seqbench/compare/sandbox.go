@@ -212,10 +212,14 @@ func (b *sandbox) awaitWithin(ctx context.Context, timeout time.Duration, what s
 	}
 }
 
-func (b *sandbox) close() error {
+func (b *sandbox) closeClients() {
 	for _, f := range slices.Backward(b.closers) {
 		f()
 	}
+}
+
+func (b *sandbox) close() error {
+	b.closeClients()
 	for _, p := range b.processes {
 		p.kill()
 	}

@@ -43,19 +43,7 @@ func startSeqsvr(ctx context.Context, box *sandbox) (deployment, error) {
 // every call a request ID.
 func startSeqsvrExact(ctx context.Context, box *sandbox) (deployment, error) {
 	s := &seqsvrCluster{box: box, exact: true}
-	if err := s.start(ctx); err != nil {
-		return nil, err
-	}
-	for _, name := range []string{space, client.DefaultSpace} {
-		// A new cluster refuses this until all nodes have reported their versions.
-		if err := box.await(ctx, "an exact space", func() error {
-			_, err := s.seqctl("space", "set", name, "--exact")
-			return err
-		}); err != nil {
-			return nil, err
-		}
-	}
-	return s, nil
+	return s, s.start(ctx)
 }
 
 func startSeqsvrTLS(ctx context.Context, box *sandbox) (deployment, error) {
@@ -85,7 +73,10 @@ func (s *seqsvrCluster) start(ctx context.Context) (err error) {
 			"--redis=", "--http=" + httpAddr, "--data", box.file(name), "--arena-dir", box.shm,
 			"--raft-timeout", failureTimeout.String(),
 		}
-		if box.runsUsers() && !s.exact {
+		if s.exact {
+			// A switch would not do: for a minute after it, calls with request IDs go through their keys' owners.
+			args = append(args, "--spaces", client.DefaultSpace+":uid:exact,"+space+":name:exact")
+		} else if box.runsUsers() {
 			args = append(args, "--space-settings", client.DefaultSpace+":resident=true")
 		}
 		if s.tls.CA != "" {
@@ -155,6 +146,11 @@ func (s *seqsvrCluster) anyClient() *client.Client { return s.clients[rand.IntN(
 
 // dial returns a new client, which the sandbox closes.
 func (s *seqsvrCluster) dial(ctx context.Context) (*client.Client, error) {
+	return s.dialFor(ctx, s.box)
+}
+
+// dialFor returns a new client, which the given sandbox closes.
+func (s *seqsvrCluster) dialFor(ctx context.Context, owner *sandbox) (*client.Client, error) {
 	config, err := s.tls.Config()
 	if err != nil {
 		return nil, err
@@ -167,7 +163,7 @@ func (s *seqsvrCluster) dial(ctx context.Context) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.box.onClose(func() { c.Close() })
+	owner.onClose(func() { c.Close() })
 	return c, nil
 }
 

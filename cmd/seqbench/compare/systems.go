@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,7 +19,9 @@ type system struct {
 	Fault string `json:"fault"`
 
 	programs []string
-	start    func(context.Context, *sandbox) (deployment, error)
+	// A system has either start, or newSender if it is one of messageSystems.
+	start     func(context.Context, *sandbox) (deployment, error)
+	newSender senderMaker
 }
 
 type deployment interface {
@@ -36,20 +39,24 @@ const (
 )
 
 var systems = []system{
-	{"seqsvr", "seqsvr", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvr},
-	{"seqsvr-exact", "seqsvr, exact space", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvrExact},
-	{"seqsvr-tls", "seqsvr, TLS", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvrTLS},
-	{"redis-wait", "Redis, 2 replicas, WAIT", true, faultFailover, []string{"redis-server"}, startRedisReplicated},
-	{"redis-async", "Redis, 2 replicas, async", true, faultFailover, []string{"redis-server"}, startRedisAsync},
-	{"nats", "NATS JetStream", true, faultFailover, []string{"nats-server"}, startNATS},
-	{"etcd", "etcd", true, faultFailover, []string{"etcd"}, startEtcd},
-	{"postgres", "PostgreSQL, 1 standby", true, faultNone, []string{"postgres", "initdb"}, startPostgres},
-	{"redis", "Redis, unsynced", false, faultRestart, []string{"redis-server"}, startRedisUnsynced},
-	{"redis-sync", "Redis, synced", false, faultRestart, []string{"redis-server"}, startRedisSynced},
-	{"segments", "Redis + MariaDB segments", false, "Redis killed and restarted empty", []string{"redis-server", "mariadbd"}, startSegments},
+	{"seqsvr", "seqsvr", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvr, nil},
+	{"seqsvr-exact", "seqsvr, exact space", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvrExact, nil},
+	{"seqsvr-tls", "seqsvr, TLS", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvrTLS, nil},
+	{"redis-wait", "Redis, 2 replicas, WAIT", true, faultFailover, []string{"redis-server"}, startRedisReplicated, nil},
+	{"redis-async", "Redis, 2 replicas, async", true, faultFailover, []string{"redis-server"}, startRedisAsync, nil},
+	{"nats", "NATS JetStream", true, faultFailover, []string{"nats-server"}, startNATS, nil},
+	{"etcd", "etcd", true, faultFailover, []string{"etcd"}, startEtcd, nil},
+	{"postgres", "PostgreSQL, 1 standby", true, faultNone, []string{"postgres", "initdb"}, startPostgres, nil},
+	{"redis", "Redis, unsynced", false, faultRestart, []string{"redis-server"}, startRedisUnsynced, nil},
+	{"redis-sync", "Redis, synced", false, faultRestart, []string{"redis-server"}, startRedisSynced, nil},
+	{"segments", "Redis + MariaDB segments", false, "Redis killed and restarted empty", []string{"redis-server", "mariadbd"}, startSegments, nil},
 }
 
-func systemNames() (names []string) {
+func allSystems() []system { return slices.Concat(systems, messageSystems) }
+
+func isMessageSystem(name string) bool { return slices.Contains(namesOf(messageSystems), name) }
+
+func namesOf(systems []system) (names []string) {
 	for _, s := range systems {
 		names = append(names, s.Name)
 	}

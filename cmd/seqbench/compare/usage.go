@@ -55,14 +55,16 @@ func (b *sandbox) families() ([][]procfs.ProcStat, error) {
 }
 
 // cpuTime sums the user and system time of all servers and their children.
-func (b *sandbox) cpuTime() (total time.Duration, err error) {
+func (b *sandbox) cpuTime() (time.Duration, error) {
 	families, err := b.families()
-	for _, family := range families {
-		for _, s := range family {
-			total += time.Duration(int(s.UTime+s.STime)+s.CUTime+s.CSTime) * clockTick
-		}
+	return cpuTimeOf(slices.Concat(families...)), err
+}
+
+func cpuTimeOf(processes []procfs.ProcStat) (total time.Duration) {
+	for _, s := range processes {
+		total += time.Duration(int(s.UTime+s.STime)+s.CUTime+s.CSTime) * clockTick
 	}
-	return total, err
+	return total
 }
 
 // raisePeak raises peak to the memory that the largest server uses now.

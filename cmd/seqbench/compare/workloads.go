@@ -39,7 +39,7 @@ func workloadNames() (names []string) {
 	for _, w := range workloads {
 		names = append(names, w.Name)
 	}
-	return append(names, killWorkload, lossWorkload, steadyWorkload, pushWorkload, surgeWorkload)
+	return append(names, killWorkload, lossWorkload, steadyWorkload, pushWorkload, surgeWorkload, messagesWorkload)
 }
 
 // sample is one round of one workload on one system.
@@ -49,6 +49,10 @@ type sample struct {
 	P99       float64 `json:"p99_ms"`
 	P999      float64 `json:"p99_9_ms"`
 	CPU       float64 `json:"server_cpu_us_per_number"`
+	// DatabaseCPU is the part of CPU that the primary database used. It is measured only for stored messages.
+	DatabaseCPU float64 `json:"database_cpu_us_per_message,omitempty"`
+	// RepeatedCalls counts the calls to store a message that failed and were repeated, also outside the measured time.
+	RepeatedCalls int `json:"repeated_calls,omitempty"`
 	// StoreOperations is per number. It is measured only for seqsvr's users workloads.
 	StoreOperations *float64 `json:"store_operations_per_number,omitempty"`
 	// MissedSchedule is set if the system fell behind a paced workload.
