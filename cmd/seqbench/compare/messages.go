@@ -23,10 +23,9 @@ const (
 	// A fan-out goes to one of fanOutGroups groups, each with fanOutSize of the first fanOutInboxes rooms.
 	fanOutGroups, fanOutSize, fanOutInboxes = 200, 50, 2000
 
-	// messageTimeout is longer than callTimeout, because a counter row's writers queue for seconds.
+	// messageTimeout limits a call, and also the time in which a failed call is repeated. It is longer than
+	// callTimeout, because a counter row's writers queue for seconds.
 	messageTimeout = time.Minute
-	// messageAttempts is how often a writer sends a message before it fails the run.
-	messageAttempts = 10
 )
 
 // A roomChooser returns the indexes of the next message's rooms.
@@ -156,11 +155,11 @@ type sentMessage struct {
 }
 
 // deliver repeats a failed call with the same ID, as the manual tells an application to do. A saturated
-// machine causes a few failures, such as calls that the SDK refuses as busy.
+// machine causes some failures, such as calls that the SDK refuses as busy.
 func (m *sentMessage) deliver(ctx context.Context, send messageSender) error {
 	for {
 		err := send(m.rows, m.numbers)
-		if err == nil || len(m.failures) == messageAttempts-1 || !notify.Pause(ctx, waitPause) {
+		if err == nil || time.Since(m.began) >= messageTimeout || !notify.Pause(ctx, waitPause) {
 			return err
 		}
 		m.failures = append(m.failures, err)

@@ -55,8 +55,9 @@ func TestOnlyMessagesThatEndInTheMeasuredTimeCount(t *testing.T) {
 
 func TestAFailedCallIsRepeatedAndCountedButNotForever(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		for failing, wantError := range map[int]bool{0: false, messageAttempts - 1: false, messageAttempts: true} {
-			m, calls := sentMessage{}, 0
+		const pauses = int(messageTimeout / waitPause)
+		for failing, wantError := range map[int]bool{0: false, pauses: false, pauses + 1: true} {
+			m, calls := sentMessage{began: time.Now()}, 0
 			err := m.deliver(t.Context(), func([]messageRow, []uint64) error {
 				if calls++; calls <= failing {
 					return errors.New("busy")
