@@ -26,8 +26,9 @@ const (
 	// batchesAtOnce is how many batches write to a table at once. One can begin while the other commits.
 	// More would only make the batches smaller, which costs the database's CPU.
 	batchesAtOnce = 2
-	// batchStall limits how long a batch counts towards batchesAtOnce, so that a hung one does not stop the others.
-	batchStall = 100 * time.Millisecond
+	// A batch counts as hung after a tenth of the grace period, which exceeds a normal write, but no
+	// sooner than batchStallMin. See writeBatch.stall.
+	batchStallMin = 100 * time.Millisecond
 	// batchParts is the number of parts into which a failed batch is split. If each member went alone at
 	// once, a few bad rows would turn most batches into single transactions.
 	batchParts = 8
@@ -42,6 +43,8 @@ type member struct {
 	tickets []*ticket
 	// cancelled is the Done channel of the call's context.
 	cancelled <-chan struct{}
+	// leaveAdmission frees the call's admission slot.
+	leaveAdmission func()
 	// The batch sets err, and then closes done. It does not write the member's rows after that.
 	done chan struct{}
 	err  error
@@ -70,8 +73,8 @@ type batchKey struct {
 	table string
 }
 
-// openBatches has the batch that the next append to each table joins. Such a batch is neither sealed
-// nor cancelled. All Logs of a process that use the same pool and table share their batches.
+// openBatches has the batch that the next append to each table joins. Such a batch is not sealed,
+// cancelled or stalled. All Logs of a process that use the same pool and table share their batches.
 var openBatches = struct {
 	sync.Mutex
 	byKey map[batchKey]*writeBatch
@@ -81,8 +84,8 @@ var openBatches = struct {
 // committed. Any error other than errWriteAlone is one that the rows would have got alone.
 //
 // If ctx ends first, the batch may still be writing the rows. It has finished with them when released is closed.
-func (l *Log) writeShared(ctx context.Context, tickets []*ticket) (released <-chan struct{}, err error) {
-	m := &member{tickets: tickets, cancelled: ctx.Done(), done: make(chan struct{})}
+func (l *Log) writeShared(ctx context.Context, tickets []*ticket, leaveAdmission func()) (released <-chan struct{}, err error) {
+	m := &member{tickets: tickets, cancelled: ctx.Done(), leaveAdmission: leaveAdmission, done: make(chan struct{})}
 	b := l.joinBatch(m)
 	defer b.leave(m)
 	select {
@@ -134,8 +137,8 @@ func (b *writeBatch) seal() []*member {
 	defer openBatches.Unlock()
 	b.sealed = true
 	b.stopAccepting()
-	// While the batch searches for a bad row, the numbers of the others become overdue. The search can be slow: many
-	// rows may be bad, and on MySQL each lock timeout takes a second. The members then go alone, and concurrently.
+	// While the batch searches for a bad row, the numbers of the others become overdue. If many rows are bad, or each
+	// attempt is slow, the members therefore soon go alone, and concurrently.
 	b.repeatUntil = time.Now().Add(b.log.cfg.Grace / 4)
 	return b.members
 }
@@ -156,13 +159,33 @@ func (b *writeBatch) run(ctx context.Context) {
 		return
 	}
 	defer leaveTurn()
-	_, leavePool, err := enter(ctx, semaphoreKey{db: l.db, kind: allBatchesSemaphore}, l.appendsMax())
+	leavePool, err := l.enterSharedWrites(ctx)
 	if err != nil {
 		return
 	}
 	defer leavePool()
-	defer time.AfterFunc(batchStall, leaveTurn).Stop()
+	defer time.AfterFunc(max(l.cfg.Grace/10, batchStallMin), func() { b.stall(leaveTurn) }).Stop()
 	b.write(ctx, sync.OnceValue(b.seal))
+}
+
+// stall lets other appends pass a batch that may hang, whether at its beginning or at its commit. They no
+// longer join it, and get its turn and its members' admission slots. It keeps only its share of the pool.
+func (b *writeBatch) stall(leaveTurn func()) {
+	openBatches.Lock()
+	b.stopAccepting()
+	members := slices.Clone(b.members)
+	openBatches.Unlock()
+	leaveTurn()
+	for _, m := range members {
+		m.leaveAdmission()
+	}
+}
+
+// enterSharedWrites waits until a batch, or a call that was admitted to join one, may use a connection. Many
+// more of these calls are admitted than the database can serve alone, and a pool may have no limit of its own.
+func (l *Log) enterSharedWrites(ctx context.Context) (leave func(), err error) {
+	_, leave, err = enter(ctx, semaphoreKey{db: l.db, kind: sharedWritesSemaphore}, l.appendsMax())
+	return leave, err
 }
 
 // write tries one transaction, and returns when all its members are done. It asks for them only once the

@@ -2,26 +2,12 @@ package msglog
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"crypto/rand"
 	"database/sql"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
-
-	"github.com/seqsvr/seqsvr/client"
 )
-
-// numbersMax limits how many numbers a message tries in one conversation. A message needs another number if the
-// table already covers the one that it got, for example because a reader has voided it.
-const numbersMax = 16
-
-// allocStall limits how long a delivery keeps its admission slot while it waits for numbers. An allocation can take
-// much longer, for example if the key's owner has failed. The delivery then frees the slot, so that appends to other
-// conversations can proceed.
-const allocStall = 100 * time.Millisecond
 
 // callerError wraps an error from AppendWith's callback. Such errors are never retried.
 type callerError struct{ error }
@@ -116,36 +102,33 @@ func (d *delivery) run(ctx context.Context, key semaphoreKey, targets []*target)
 
 // round makes one attempt for the pending conversations. It returns nil if it has made progress.
 func (d *delivery) round(ctx context.Context) error {
+	admittedToShare := d.shares
 	leave, err := d.allocate(ctx)
 	if err != nil {
 		return err
 	}
 	defer leave()
-
-	// If many numbers below a conversation's number have no row, its writer must wait for them until the grace
-	// period ends. Its row would fail the whole transaction, so the other conversations go first, without it.
-	for _, t := range d.pending {
-		t.voidGap = t.voidGap || time.Since(t.since) >= d.cfg.Grace
-	}
-	ready := slices.DeleteFunc(slices.Clone(d.pending), (*target).mustWait)
-	if len(ready) == 0 {
-		ready = slices.Clone(d.pending)
-	}
+	ready := d.ready()
 	if len(ready) == 0 {
 		return nil
 	}
-	var callback func(*sql.Tx) error
-	if d.with != nil {
-		callback = func(tx *sql.Tx) error {
-			// The application's callback may be slow, so the admission slot is freed for other conversations first.
-			leave()
-			if err := d.with(tx, ready[0].seq); err != nil {
-				return callerError{err}
-			}
-			return nil
-		}
+
+	failure := errWriteAlone
+	if d.shares {
+		d.shares = false
+		// A cancelled call returns while the batch goes on, and its caller may then reuse the body.
+		d.released, failure = d.writeShared(ctx, ticketsOf(ready, &content{d.id, bytes.Clone(d.body)}), leave)
 	}
-	failure := d.store(ctx, ready, callback)
+	if failure != nil && admittedToShare {
+		leavePool, err := d.enterSharedWrites(ctx)
+		if err != nil {
+			return err
+		}
+		defer leavePool()
+	}
+	if errors.Is(failure, errWriteAlone) {
+		failure = d.writeAlone(ctx, ready, leave)
+	}
 	if _, own := errors.AsType[callerError](failure); own {
 		return failure
 	}
@@ -164,22 +147,43 @@ func (d *delivery) round(ctx context.Context) error {
 	return failure
 }
 
-// store tries once to commit the targets' rows, in a batch if it may.
-func (d *delivery) store(ctx context.Context, targets []*target, callback func(*sql.Tx) error) error {
-	message := &content{d.id, d.body}
+// ready returns the pending conversations whose rows the next transaction inserts.
+//
+// If many numbers below a conversation's number have no row, its writer must wait for them until the grace
+// period ends. Its row would fail the whole transaction, so the other conversations go first, without it.
+func (d *delivery) ready() []*target {
+	for _, t := range d.pending {
+		t.voidGap = t.voidGap || time.Since(t.since) >= d.cfg.Grace
+	}
+	if ready := slices.DeleteFunc(slices.Clone(d.pending), (*target).mustWait); len(ready) > 0 {
+		return ready
+	}
+	return slices.Clone(d.pending)
+}
+
+// ticketsOf returns copies of the targets' tickets, which a transaction may change.
+func ticketsOf(targets []*target, message *content) []*ticket {
 	tickets := make([]*ticket, len(targets))
 	for i, t := range targets {
 		tickets[i] = &ticket{position: t.position, content: message, voidGap: t.voidGap}
 	}
-	if d.shares {
-		d.shares = false
-		// A cancelled call returns while the batch goes on, and its caller may then reuse the body.
-		message.body = bytes.Clone(d.body)
-		var err error
-		if d.released, err = d.writeShared(ctx, tickets); !errors.Is(err, errWriteAlone) {
-			return err
+	return tickets
+}
+
+// writeAlone tries to commit the targets' rows in a transaction of their own.
+func (d *delivery) writeAlone(ctx context.Context, targets []*target, leaveAdmission func()) error {
+	var callback func(*sql.Tx) error
+	if d.with != nil {
+		callback = func(tx *sql.Tx) error {
+			// The application's callback may be slow, so the admission slot is freed for other conversations first.
+			leaveAdmission()
+			if err := d.with(tx, targets[0].seq); err != nil {
+				return callerError{err}
+			}
+			return nil
 		}
 	}
+	tickets := ticketsOf(targets, &content{d.id, d.body})
 	return d.write(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, tickets) }, callback)
 }
 
@@ -232,124 +236,6 @@ func (d *delivery) diagnose(ctx context.Context, tried []*target) (found bool) {
 		}
 	}
 	return found
-}
-
-// allocate gets a number for each pending conversation that has none. A conversation that gets no number is removed
-// from pending, and is reported in allocErr or late.
-//
-// It first waits for an admission slot, so that appends in a backlog wait without holding numbers, for which readers
-// would have to wait. The caller frees the slot by calling leave after its transaction.
-func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
-	var targets []*target
-	var requests []client.Request
-	for _, t := range d.pending {
-		if t.seq != 0 {
-			continue
-		}
-		if t.numbers == numbersMax {
-			d.allocErr = cmp.Or(d.allocErr, fmt.Errorf("%d numbers of %q, up to %d, were all taken: advance its counter beyond the table's, or raise Config.Grace if writers are slow",
-				numbersMax, t.conversation, t.last))
-			continue
-		}
-		// The first allocation uses the message ID as its request ID, so that a repeated append gets the same number.
-		// If that number is taken, the same request ID would only return it again.
-		requestID := d.id
-		if t.numbers > 0 {
-			requestID = rand.Text()
-		}
-		id, _ := client.ParseRequestID(requestID) // checkAppend has validated it
-		targets = append(targets, t)
-		requests = append(requests, client.Request{Key: client.In(d.cfg.Space, t.conversation), N: 1, RequestID: id})
-	}
-	leave = func() {}
-	if len(targets) > 0 {
-		leave, err = d.admit(ctx)
-		if err != nil {
-			return nil, err
-		}
-		defer time.AfterFunc(allocStall, leave).Stop()
-	}
-	if d.allocWait > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = endAfter(ctx, d.allocWait)
-		defer cancel()
-	}
-	began := time.Now()
-	numbers := d.allocAll(ctx, requests)
-	// The allocator may give up a little before its deadline, so any failure after half of allocWait counts as late.
-	waitIsOver := d.allocWait > 0 && time.Since(began) >= d.allocWait/2
-	for i, number := range numbers {
-		mayReturn := errors.Is(number.Err, client.ErrUnavailable) || errors.Is(number.Err, client.ErrUnknownResult)
-		if (number.Err != nil && waitIsOver) || (mayReturn && d.patient) {
-			d.late, d.lateErr = append(d.late, targets[i]), number.Err
-			continue
-		}
-		if number.Err != nil {
-			d.allocErr = cmp.Or(d.allocErr, number.Err)
-			continue
-		}
-		t := targets[i]
-		t.seq, t.last, t.voidGap = number.First, number.First-1, number.Discontinuity != nil
-		t.since = time.Now()
-		t.numbers++
-		d.shares = d.shares && !number.Replayed
-	}
-	d.pending = slices.DeleteFunc(d.pending, func(t *target) bool { return t.seq == 0 })
-	return leave, nil
-}
-
-// admit waits for an admission slot. A fan-out takes an ordinary slot even if it joins a batch, because nothing
-// else limits how many numbers the fan-outs hold in one conversation.
-func (d *delivery) admit(ctx context.Context) (leave func(), err error) {
-	kind, slots := admissionSemaphore, d.appendsMax()
-	if d.shares && !d.inFanOut {
-		kind, slots = sharingSemaphore, d.sharingAppendsMax()
-	}
-	_, leave, err = enter(ctx, semaphoreKey{db: d.db, kind: kind}, slots)
-	return leave, err
-}
-
-// endAfter returns a context that ends after the given time. If ctx has no deadline, the result has none either, and
-// a timer cancels it instead. A deadline would replace the client's default timeout, and the client decides by the
-// timeout whether to wait for a Set that is down.
-func endAfter(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return context.WithTimeout(ctx, wait)
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	timer := time.AfterFunc(wait, cancel)
-	return ctx, func() {
-		timer.Stop()
-		cancel()
-	}
-}
-
-// batchAllocator is the optional method of an Allocator that gives a fan-out all its numbers in one call.
-type batchAllocator interface {
-	AllocMany(context.Context, []client.Request) ([]client.Result, error)
-}
-
-var _ batchAllocator = (*client.Client)(nil)
-
-// allocAll returns a number or an error for each request.
-func (l *Log) allocAll(ctx context.Context, requests []client.Request) []client.Result {
-	results := make([]client.Result, len(requests))
-	batcher, ok := l.cfg.Numbers.(batchAllocator)
-	if ok && len(requests) > 1 {
-		all, err := batcher.AllocMany(ctx, requests)
-		if len(all) == len(requests) {
-			return all
-		}
-		for i := range results {
-			results[i].Err = err
-		}
-		return results
-	}
-	for i, r := range requests {
-		result, err := l.cfg.Numbers.Alloc(ctx, r.Key, client.WithRequestID(r.RequestID))
-		results[i], results[i].Err = result, err
-	}
-	return results
 }
 
 // finish voids the numbers that the delivery will not use: it stores placeholders for them, so that readers need not

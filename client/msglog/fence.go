@@ -119,14 +119,25 @@ func anyRefused(tickets []*ticket) bool {
 	return slices.ContainsFunc(tickets, func(t *ticket) bool { return t.refused })
 }
 
+// failIfRowsAreLocked returns the end of a batch's insert. On MySQL 8, it makes the insert fail at once if another
+// transaction has one of its numbers or IDs. The shortest lock wait there is a second, which would use up the
+// deadlines of the other members. The joins add no rows. Older versions and MariaDB ignore the comment.
+func (l *Log) failIfRowsAreLocked() string {
+	if l.cfg.Dialect != MySQL {
+		return ""
+	}
+	return " /*!80001 LEFT JOIN $T same_seq ON same_seq.conversation = v.column2 AND same_seq.seq = v.column3" +
+		" LEFT JOIN $T same_id ON same_id.conversation = v.column2 AND same_id.message_id = v.column4 FOR SHARE NOWAIT */"
+}
+
 // insertRows is the statement of insert that adds the rows. Either all of them are placeholders, or none.
 func (l *Log) insertRows(ctx context.Context, tx *sql.Tx, tickets []*ticket) error {
-	query := "INSERT INTO $T (conversation, seq, last_seq, created_ms, message_id, body) SELECT column2, column3, column3, ?, "
+	query := "INSERT INTO $T (conversation, seq, last_seq, created_ms, message_id, body) SELECT v.column2, v.column3, v.column3, ?, "
 	args := []any{time.Now().UnixMilli()}
 	first := tickets[0].content
 	if slices.ContainsFunc(tickets, func(t *ticket) bool { return t.content != first }) {
 		from, rows := l.messageTable(tickets)
-		query, args = query+"column4, column5 FROM "+from, append(args, rows...)
+		query, args = query+"v.column4, v.column5 FROM "+from+l.failIfRowsAreLocked(), append(args, rows...)
 	} else { // The ID and the body are sent once.
 		spans := make([]span, len(tickets))
 		for i, t := range tickets {

@@ -14,6 +14,7 @@ DO $install$
 DECLARE
   lacking text;
   callable regprocedure;
+  caller text;
 BEGIN
 
 CREATE TABLE IF NOT EXISTS messages (
@@ -499,10 +500,11 @@ BEGIN
 END $$;
 
 -- Tells whether an append to one conversation may skip _msglog_check_append, whose queries cost more than
--- storing the message. It leaves out the checks of the caller's right to insert, because the insert makes them.
+-- storing the message.
 CREATE OR REPLACE FUNCTION _msglog_valid_append(room text, number bigint, id text) RETURNS boolean LANGUAGE sql STABLE AS $$
   SELECT octet_length(room) BETWEEN 1 AND 255 AND number > 0 AND octet_length(id) BETWEEN 1 AND 255
     AND current_setting('transaction_isolation') = 'read committed'
+    AND current_setting('transaction_read_only') = 'off' AND has_any_column_privilege('messages'::regclass, 'INSERT')
 $$;
 
 -- Returns the outcomes of an append that _msglog_store has refused. It stores the message in as many of the
@@ -812,6 +814,16 @@ BEGIN
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
   outcome := 'wait';
 END $$;
+
+-- A database may grant no function to PUBLIC by default. The roles that could append before an upgrade
+-- then need the helpers that it has added.
+FOR caller IN
+  SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
+  FROM pg_proc, aclexplode(coalesce(proacl, acldefault('f', proowner)))
+  WHERE pronamespace = quote_ident(current_schema())::regnamespace AND proname = '_msglog_store'
+LOOP
+  EXECUTE 'GRANT EXECUTE ON FUNCTION _msglog_valid_append, _msglog_check_append, _msglog_refused TO ' || caller;
+END LOOP;
 
 -- These settings last for the duration of a call.
 --

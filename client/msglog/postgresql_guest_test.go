@@ -1,7 +1,6 @@
 package msglog_test
 
 import (
-	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -10,8 +9,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-
-	"github.com/lib/pq"
 
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
@@ -160,9 +157,7 @@ func (r sqlRoom) readOnly() {
 		}
 		reader.yields("(SELECT seq, unread FROM msglog_latest(ARRAY[$1]), msglog_unread(ARRAY[$1], '{0}'))", "(1,1)", r.Name())
 		_, _, err := reader.try(2, "a", "")
-		if refusal, ok := errors.AsType[*pq.Error](err); !ok || refusal.Code != "25006" && refusal.Code != "42501" {
-			r.Errorf("appending with %s: got %v", setting, err)
-		}
+		r.failsWith(err, want)
 		log := reader.goLog(nil)
 		_, err = log.Read(r.Context(), r.Name(), 0, 1)
 		r.failsWith(err, "accepts inserts")
@@ -185,6 +180,22 @@ func (r sqlRoom) upgrade() {
 	r.sees("follow($1, 0, 103, 0)", "[1 100 101 102] 103")
 	const functions = "SELECT proname, proargtypes, prosrc FROM pg_proc WHERE pronamespace::regnamespace::text = "
 	r.yields("("+functions+"'upgraded' EXCEPT "+functions+"'public')", "")
+}
+
+// The owner grants no new function to PUBLIC, and has granted those of the earlier release to one role.
+func (r sqlRoom) upgradeKeepsGrants() {
+	released, err := os.ReadFile("testdata/postgresql-0.11.0.sql")
+	must(r, err)
+	r.exec(`CREATE ROLE strict; CREATE ROLE "Sender"; CREATE SCHEMA AUTHORIZATION strict;
+		ALTER DEFAULT PRIVILEGES FOR ROLE strict REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC`)
+	owner := r.connect("role=strict")
+	owner.exec(string(released) + `GRANT USAGE ON SCHEMA strict TO "Sender"; GRANT SELECT, INSERT ON messages TO "Sender";
+		GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA strict TO "Sender"`)
+	owner.exec(functionsFile(r.T))
+	sender, _ := r.begin(`SET LOCAL ROLE "Sender"; SET LOCAL search_path = strict`)
+	sender.append(1, "a", "", "stored 1")
+	sender.yields("(SELECT outcome FROM msglog_append_many(ARRAY[$1, 'other'], '{1,1}', 'a', ''))", "(duplicate) (stored)", r.Name())
+	r.yields("has_function_privilege('public', 'strict._msglog_refused(text[], bigint[], text, bytea)', 'EXECUTE')", "false")
 }
 
 // As in release 0.6.0, a trigger finds the tables of the later schemas in the installation's path.

@@ -47,6 +47,7 @@ func TestSQLFunctions(t *testing.T) {
 		"foreign tables":                              sqlRoom.foreignTables,
 		"the owner's schema and grace":                sqlRoom.ownerSchema,
 		"read-only callers":                           sqlRoom.readOnly,
+		"an upgrade keeps the grants":                 sqlRoom.upgradeKeepsGrants,
 		"an upgrade from 0.6.0":                       sqlRoom.upgrade,
 		"triggers that use another schema":            sqlRoom.triggers,
 		"another schema":                              sqlRoom.otherSchema,

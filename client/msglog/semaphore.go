@@ -27,7 +27,7 @@ const (
 	admissionSemaphore                         // the appends between allocation and the first transaction
 	sharingSemaphore                           // the same, for calls of Append that join batches
 	batchSemaphore                             // the batches that write to one table
-	allBatchesSemaphore                        // the batches of all tables, including those that have stalled
+	sharedWritesSemaphore                      // the batches of all tables, and their members that continue alone
 	absentSemaphore                            // the readers that wait for one absent number
 	voidSemaphore                              // the readers' void attempts in one conversation
 	allVoidsSemaphore                          // the void attempts of all conversations

@@ -25,7 +25,7 @@ type batches struct {
 	ctx     context.Context
 	counted *counter
 	db      *sql.DB
-	// grace is that of the writers. By default it is so long that they never give up on a batch.
+	// grace is that of the writers. By default it is so long that no batch counts as hung or gives up its search.
 	grace time.Duration
 	// label marks the test's goroutines, and prefix begins the names of its conversations.
 	label, prefix string

@@ -154,6 +154,25 @@ func (d Database) fanOutBesideADeadSet(t *testing.T) {
 	}
 }
 
+// busyClient refuses calls that have less than a second, as a client with a long queue does.
+type busyClient struct{ *client.Client }
+
+func (a busyClient) AllocMany(ctx context.Context, requests []client.Request) ([]client.Result, error) {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < time.Second {
+		return nil, client.ErrBusy
+	}
+	return a.Client.AllocMany(ctx, requests)
+}
+
+func (d Database) fanOutOnABusyClient(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), Timeout)
+	defer cancel()
+	got, err := d.newLog(t, d.Open(t), busyClient{newNumbers(t)}, 0).AppendMany(ctx, []string{"queued1", "queued2"}, "m", nil)
+	if err != nil || !slices.Equal(got, []msglog.Receipt{{Seq: 1}, {Seq: 1}}) {
+		t.Fatalf("got %v, %v", got, err)
+	}
+}
+
 // returningSet acts like a client with a long budget whose first key is in a Set that is down. The Set is
 // back for the next call with that key alone.
 type returningSet struct{ *client.Client }

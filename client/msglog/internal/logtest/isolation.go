@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // These tests check that no member of a batch changes the result of another.
@@ -91,21 +93,22 @@ func (b *batches) rejectedRow() {
 	b.hasRows(c.room, "1:void")
 }
 
-// The failed transaction has used a quarter of the grace period, so each member goes alone at once.
+// The grace period is so short that any failed transaction uses a quarter of it. Each member then goes alone.
 func (b *batches) slowSearch() {
-	b.grace = 40 * time.Millisecond
+	b.grace = 4 * time.Nanosecond
 	b.insertVoid("late", 1, 1)
-	release := b.hold(&b.counted.inserts, 1)
+	release := b.hold(&b.counted.inserts, math.MaxInt)
 	var others []*call
 	var late *call
 	b.together(16, func() { others, late = b.startQuiet(15), b.start("late", "a", 1, 2) })
-	b.awaitHeld(&b.counted.inserts, 1)
-	notify.Pause(b.ctx, b.grace)
+	// On a busy machine, the calls may be in several batches.
+	testenv.Eventually(b, Timeout, "an insert is held", func() bool { return b.counted.inserts.holding() > 0 })
+	batches := b.goroutines("(*writeBatch).run+")
 	release()
 	b.stored(others...)
 	b.returns(late, msglog.Receipt{Seq: 2})
-	if n := b.counted.transactions.begun(); n < 1+16+1 {
-		b.Errorf("only %d transactions, so the batch was split", n)
+	if n := b.counted.sharedInserts.Load(); n > int64(batches) {
+		b.Errorf("%d batches made %d shared inserts, so one was split", batches, n)
 	}
 }
 
@@ -259,6 +262,7 @@ func (b *batches) cancelledWhileWaiting() {
 
 // hangBatches starts n batches of one row each, which stop before their commits.
 func (b *batches) hangBatches(n int) (calls []*call, release func()) {
+	b.grace = time.Second
 	release = b.hold(&b.counted.commits, n)
 	for i := range n {
 		calls = append(calls, b.start(fmt.Sprint("hung", i), "a", 1))
@@ -275,6 +279,68 @@ func (b *batches) besideHungBatches() {
 	b.stored(b.startQuiet(20)...)
 	release()
 	b.stored(hung...)
+}
+
+func (b *batches) besideHungBeginning() {
+	if b.d.Dialect == msglog.SQLite {
+		return // A hung writer holds its only write lock.
+	}
+	b.grace = time.Second
+	release := b.hold(&b.counted.begins, 1)
+	calls := []*call{b.start("hung", "a", 1)}
+	b.awaitHeld(&b.counted.begins, 1)
+	testenv.Eventually(b, Timeout, "a call passes the hung batch", func() bool {
+		c := b.start(len(calls), "a", 1)
+		calls = append(calls, c)
+		select {
+		case <-c.done:
+			return true
+		case <-time.After(time.Second):
+			return false
+		}
+	})
+	release()
+	b.stored(calls...)
+}
+
+// The hung calls have had all admission slots.
+func (b *batches) besideFullHungBatch() {
+	if b.d.Dialect == msglog.SQLite {
+		return // A hung writer holds its only write lock.
+	}
+	b.grace = 10 * time.Second // The batch takes rows for a tenth of this.
+	admitted := 8 * b.limitPool()
+	release := b.hold(&b.counted.commits, 1)
+	var hung []*call
+	b.together(admitted, func() { hung = b.startQuiet(admitted) })
+	b.awaitHeld(&b.counted.commits, 1)
+	b.stored(b.start("other", "a", 1))
+	release()
+	b.stored(hung...)
+}
+
+// The pool has no limit of its own, and the calls were admitted to share.
+func (b *batches) replaysAreLimited() {
+	if b.d.Dialect == msglog.SQLite {
+		return // It has one write transaction at a time.
+	}
+	const appendsMax = 64
+	log := b.log(allocFunc(func(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
+		return client.Result{First: 1, Count: 1, Replayed: true}, nil
+	}))
+	b.stored(b.startWith(log, "first", "a", nil)) // This checks the table.
+	release := b.hold(&b.counted.begins, math.MaxInt)
+	var calls []*call
+	for i := range appendsMax + 10 {
+		calls = append(calls, b.startWith(log, i, "a", nil))
+	}
+	b.awaitHeld(&b.counted.begins, appendsMax)
+	notify.Pause(b.ctx, 300*time.Millisecond)
+	if n := b.counted.begins.holding(); n != appendsMax {
+		b.Errorf("%d transactions begin at once, want %d", n, appendsMax)
+	}
+	release()
+	b.stored(calls...)
 }
 
 // The pool has no limit of its own.

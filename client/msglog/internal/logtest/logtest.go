@@ -84,6 +84,7 @@ func (d Database) runWrites(t *testing.T) {
 	t.Run("fan-out handles each inbox's state", d.fanOutStates)
 	t.Run("fan-out reaches the inboxes of healthy Sets", d.fanOutBesideADeadSet)
 	t.Run("fan-out without a deadline uses the client's budget", d.fanOutWithinBudget)
+	t.Run("fan-out gives a busy client the caller's time", d.fanOutOnABusyClient)
 	t.Run("the connection keeps its lock wait", d.lockWaitIsRestored)
 	t.Run("only shared statements lack the caller's values", d.callersValues)
 }

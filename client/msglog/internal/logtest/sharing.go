@@ -42,6 +42,9 @@ func (d Database) runBatches(t *testing.T) {
 		"a waiting batch is cancelled":               (*batches).cancelledWhileWaiting,
 		"all calls are cancelled":                    (*batches).allCancelled,
 		"appends continue beside hung batches":       (*batches).besideHungBatches,
+		"appends continue beside a hung beginning":   (*batches).besideHungBeginning,
+		"appends continue beside a full hung batch":  (*batches).besideFullHungBatch,
+		"replayed calls take a limited number":       (*batches).replaysAreLimited,
 		"hung batches take a limited number":         (*batches).hungBatchesAreLimited,
 		"a commit's reply is lost":                   (*batches).lostReply,
 	} {
@@ -144,7 +147,7 @@ func (b *batches) busyRoom() {
 
 // Fan-outs share transactions, but take the ordinary admission slots.
 func (b *batches) smallFanOuts() {
-	const fanOuts = 4 * pool
+	const fanOuts = 60
 	admitted := b.limitPool()
 	log := b.log(newNumbers(b.T))
 	var running sync.WaitGroup
