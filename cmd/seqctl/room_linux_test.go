@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -17,13 +18,18 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-// startOnSmallDisk returns a server, and a function that fills its disk up to the given free megabytes.
-func startOnSmallDisk(t *testing.T, logDelay string) (server string, leaveFree func(mb int64)) {
-	dir := t.TempDir()
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=400m"); err != nil {
+func mountTmpfs(t *testing.T, size string) (dir string) {
+	dir = t.TempDir()
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); err != nil {
 		t.Skip("cannot mount a tmpfs:", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	return dir
+}
+
+// startOnSmallDisk returns a server, and a function that fills its disk up to the given free megabytes.
+func startOnSmallDisk(t *testing.T, logDelay string) (server string, leaveFree func(mb int64)) {
+	dir := mountTmpfs(t, "400m")
 	c, err := cluster.Start(cluster.Options{
 		Dir: filepath.Join(dir, "c"), Stores: 1, Allocs: 1, Spaces: spacesWithTrial(),
 		Store: func(c *node.StoreConfig) { c.LogDelay = logDelay },
@@ -87,4 +93,36 @@ func TestImportStopsWhenAnotherWriterFillsTheDisk(t *testing.T) {
 		t.Errorf("exit %d: %s", code, errs)
 	}
 	expectRun(t, server, "", "alloc 7", 0)
+}
+
+func TestImportAndDropWorkOnAFileSystemWithoutASize(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	c := cluster.StartFor(t, cluster.Options{Dir: filepath.Join(mountTmpfs(t, "0"), "c"), Stores: 1, Allocs: 1, Spaces: spacesWithTrial()})
+	expectRun(t, c.Endpoints().RPC, rowsOfRooms(5000), "--space trial import -", 0, "5000 raised")
+	expectRun(t, c.Endpoints().RPC, "", "space drop trial --force --yes", 0)
+}
+
+func TestStoreServesWithoutRoomForItsWALAndCreatesItLater(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	dir := mountTmpfs(t, "7m")
+	c := cluster.StartFor(t, cluster.Options{
+		Dir: filepath.Join(dir, "c"), Stores: 1, Allocs: 1, ArenaPath: func(node string) string { return filepath.Join(t.TempDir(), node) },
+	})
+	hasWAL := func() (found bool) {
+		filepath.WalkDir(dir, func(path string, _ os.DirEntry, _ error) error {
+			found = found || filepath.Base(path) == files.WALFile
+			return nil
+		})
+		return found
+	}
+	expectRun(t, c.Endpoints().RPC, "", "space add chat:name --exact", 0)
+	expectRun(t, c.Endpoints().RPC, "", "--space chat alloc room -o json", 0, `"first":1,`)
+	if hasWAL() {
+		t.Fatal("the file has taken most of the free space")
+	}
+	testenv.Must(t, unix.Mount("tmpfs", dir, "tmpfs", unix.MS_REMOUNT, "size=100m"))
+	testenv.Eventually(t, 2*time.Minute, "raft.wal", hasWAL)
+	expectRun(t, c.Endpoints().RPC, "", "--space chat alloc room -o json", 0, `"first":2,`)
 }

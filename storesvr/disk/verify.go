@@ -16,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/internal/wal"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
+	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -43,7 +44,7 @@ func Verify(dir string) (Report, error) {
 		return rep, &files.MissingError{Path: filepath.Join(dir, files.IdentityFile), Reason: "there is none", Remedy: "name the directory of a StoreSvr"}
 	}
 	rep.Identity = id
-	err = WithCurrentFormat(dir, "", func(dir string) error { return verifyFiles(dir, &rep) })
+	err = WithCurrentFormat(dir, "", func(current string) error { return verifyFiles(current, dir, &rep) })
 	return rep, err
 }
 
@@ -54,7 +55,8 @@ func VerifyState(dir string) (rep Report, err error) {
 	return rep, err
 }
 
-func verifyFiles(dir string, rep *Report) error {
+// verifyFiles checks the files in dir, which may be a converted copy of the original directory.
+func verifyFiles(dir, original string, rep *Report) error {
 	statePath := filepath.Join(dir, files.StateFile)
 	raftPath := filepath.Join(dir, files.RaftFile)
 	for _, path := range []string{statePath, raftPath} {
@@ -69,6 +71,10 @@ func verifyFiles(dir string, rep *Report) error {
 		return err
 	}
 	if rep.Applied > rep.LogLast && rep.LogLast != 0 {
+		// A store that installs a snapshot replaces its state before its log, and finishes that when it starts.
+		if snapshot, err := snapshots.NewestIndex(original); err != nil || rep.Applied <= snapshot {
+			return err
+		}
 		what := fmt.Sprintf("its last entry is %d, but %d was applied", rep.LogLast, rep.Applied)
 		if rep.Identity.Format == wal.DirectoryFormat {
 			what += ", so this file or " + files.WALFile + " has lost a write"

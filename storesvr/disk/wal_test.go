@@ -7,12 +7,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	durable "github.com/seqsvr/seqsvr/internal/files"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/internal/wal"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
+	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 func openTestDir(t *testing.T, path string) *Dir {
@@ -202,5 +206,31 @@ func TestOneOldFileNeverHidesTheWAL(t *testing.T) {
 			t.Errorf("format %d", d.Identity().Format)
 		}
 		noError(t, d.Close())
+	}
+}
+
+func TestVerifyAcceptsAStateThatASnapshotHasBroughtAheadOfTheLog(t *testing.T) {
+	d := openTestDir(t, t.TempDir())
+	storeNoops(t, d.Log, 1, 5)
+	st := state.New(d.State)
+	g := state.Genesis{Cluster: "c", ClusterID: "id", Set: "s1", Founding: "id", Sections: 4, Spaces: terms.DefaultSpaces()}
+	st.Apply(1, g.OwningAll())
+	d.State.Commit(40, &st.Meta)
+	noError(t, d.State.Flush(t.Context(), 40, &st.Meta))
+	noError(t, d.Close())
+	store, err := snapshots.Open(d.Path, 2, hclog.NewNullLogger())
+	noError(t, err)
+	leftover := filepath.Join(d.Path, snapshots.SnapshotsDir, "half-deleted")
+	for _, index := range []uint64{39, 40} {
+		sink, err := store.Create(raft.SnapshotVersionMax, index, 1, raft.Configuration{}, 1, nil)
+		noError(t, err)
+		noError(t, sink.Close())
+		noError(t, os.MkdirAll(leftover, 0o700))
+		if _, err := Verify(d.Path); (err == nil) != (index == 40) {
+			t.Errorf("with a snapshot of entry %d: %v", index, err)
+		}
+	}
+	if _, err := os.Stat(leftover); err != nil {
+		t.Errorf("Verify has changed the directory: %v", err)
 	}
 }

@@ -2,6 +2,7 @@ package moves
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"go.uber.org/zap"
@@ -45,7 +46,9 @@ func (svc *Service) Disk() (free, reserve uint64) {
 	}
 	free, err := svc.cfg.Free()
 	if err != nil {
-		svc.log.Warn("free disk space is unknown", zap.Error(err))
+		if !errors.Is(err, errors.ErrUnsupported) {
+			svc.log.Warn("free disk space is unknown", zap.Error(err))
+		}
 		return 0, 0
 	}
 	return max(1, free), diskroom.Reserve(svc.group.EstimateKeys())

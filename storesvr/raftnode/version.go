@@ -2,7 +2,12 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"syscall"
+	"time"
+
+	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
@@ -19,6 +24,12 @@ func (g *Group) ClusterVersion() uint32 {
 // walVersion is the cluster version from which a store writes its log through raft.wal. Before that,
 // the operator may still roll the store back to a release that does not know the file.
 const walVersion = 10
+
+// These bound the pause before a store tries again to create raft.wal.
+const (
+	walRetryMin = time.Second
+	walRetryMax = time.Minute
+)
 
 // enableWAL waits for walVersion, and then switches the log. It follows the state instead of the
 // commands, because a snapshot can bring the version too. It runs beside the state machine, so that
@@ -38,8 +49,21 @@ func (g *Group) enableWAL() {
 			return
 		}
 	}
-	if err := g.st.EnableWAL(); err != nil {
-		g.fail(err)
+	// All stores get here at the same moment, so failing for lack of room would stop the whole Set.
+	for pause := walRetryMin; ; pause = min(2*pause, walRetryMax) {
+		err := g.st.EnableWAL()
+		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+			if err != nil {
+				g.fail(err)
+			}
+			return
+		}
+		g.log.Warn("the disk has no room for raft.wal, so writes are slower until you free some space", zap.Error(err))
+		select {
+		case <-time.After(pause):
+		case <-g.leaving:
+			return
+		}
 	}
 }
 

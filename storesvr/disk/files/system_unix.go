@@ -24,11 +24,15 @@ func fileBytes(f *os.File, size int) (data []byte, release func(), err error) {
 	return data, func() { _ = unix.Munmap(data) }, err
 }
 
-// Free returns the number of bytes available on the directory's file system.
+// Free returns the number of bytes available on the directory's file system. The error is
+// errors.ErrUnsupported if the file system reports no size, as a tmpfs without a limit does.
 func Free(dir string) (uint64, error) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {
 		return 0, &IOError{Path: dir, Op: "statfs", Err: err}
+	}
+	if s.Blocks == 0 {
+		return 0, &IOError{Path: dir, Op: "statfs", Err: errors.ErrUnsupported}
 	}
 	return s.Bavail * uint64(s.Bsize), nil
 }

@@ -32,6 +32,8 @@ type Log struct {
 	db   *raftboltdb.BoltStore
 	once sync.Once
 	err  error
+	// openWAL is a field so that tests can make it fail.
+	openWAL func(string, wal.Cursor) (*wal.File, error)
 	// broken is the error of the first failed write to either file. Nothing is written after it.
 	broken *notify.Failure
 
@@ -84,7 +86,9 @@ var (
 
 // Open opens the log in dir, and moves the records of raft.wal to raft.db. It creates a missing
 // raft.db only if the create parameter is true.
-func Open(dir string, create bool) (*Log, error) {
+func Open(dir string, create bool) (*Log, error) { return open(dir, create, wal.Open) }
+
+func open(dir string, create bool, openWAL func(string, wal.Cursor) (*wal.File, error)) (*Log, error) {
 	path, found := filepath.Join(dir, files.RaftFile), newContents()
 	err := found.read(path, nil)
 	if begun := errors.Is(err, errNoHead) || errors.Is(err, os.ErrNotExist); err != nil && !(begun && create) {
@@ -92,7 +96,7 @@ func Open(dir string, create bool) (*Log, error) {
 	}
 	made := err != nil
 	r := &Log{
-		path: path, broken: notify.NewFailure(), staged: map[string][]byte{},
+		path: path, openWAL: openWAL, broken: notify.NewFailure(), staged: map[string][]byte{},
 		head: found.head, unerased: found.head.Deleted, undrained: found.undrained, sums: found.sums,
 	}
 	if r.db, err = openStore(r.path, false); err != nil {

@@ -23,10 +23,12 @@ var errNoHead = errors.New("it has no head")
 // walPath returns the path of the raft.wal that belongs to a raft.db.
 func walPath(dbPath string) string { return filepath.Join(filepath.Dir(dbPath), files.WALFile) }
 
-// EachEntry verifies and visits the entries of a stopped node's log in order.
+// EachEntry verifies and visits the entries of a stopped node's log in order. It accepts damage in the parts of
+// raft.wal that hold no entry, so that the data of a failing disk can be saved.
 func EachEntry(dir string, f func(*raft.Log) error) error {
-	_, _, err := ReadLog(filepath.Join(dir, files.RaftFile), f)
-	return err
+	c := newContents()
+	c.readWAL = wal.Salvage
+	return c.read(filepath.Join(dir, files.RaftFile), f)
 }
 
 // ReadLog reads and verifies a whole raft.db and the raft.wal beside it, which no process may have
@@ -47,10 +49,12 @@ type contents struct {
 	undrained map[uint64]*raft.Log
 	// resume is where raft.wal continues. It is zero if the log does not use that file.
 	resume wal.Cursor
+	// readWAL is wal.Read or wal.Salvage.
+	readWAL func(string, wal.Cursor) ([][]byte, wal.Cursor, error)
 }
 
 func newContents() *contents {
-	return &contents{sums: map[uint64]uint64{}, undrained: map[uint64]*raft.Log{}}
+	return &contents{sums: map[uint64]uint64{}, undrained: map[uint64]*raft.Log{}, readWAL: wal.Read}
 }
 
 func (c *contents) read(path string, each func(*raft.Log) error) error {
@@ -89,7 +93,7 @@ func (c *contents) replay(path string) error {
 	if c.head.WAL == (wal.Cursor{}) && precedesWAL(filepath.Dir(path)) {
 		return nil
 	}
-	records, resume, err := wal.Read(path, c.head.WAL)
+	records, resume, err := c.readWAL(path, c.head.WAL)
 	if err != nil {
 		return err
 	}

@@ -355,3 +355,90 @@ func TestGoldenRecordFormatIsUnchanged(t *testing.T) {
 		}
 	}
 }
+
+// drainAround runs a drain, during which a write takes place.
+func drainAround(t *testing.T, r *Log, write func()) {
+	t.Helper()
+	b := r.backlog()
+	write()
+	r.storing.Lock()
+	defer r.storing.Unlock()
+	must(t, r.drainBacklog(b))
+}
+
+func TestEntryAppendedDuringADrainSurvivesARestart(t *testing.T) {
+	dir := t.TempDir()
+	r := withoutDrains(walLogOf(t, dir, 1))
+	appendEntries(t, r, 1, 1)
+	drainAround(t, r, func() { appendEntries(t, r, 1, 1) })
+	expectEntries(t, reopen(t, r), dir, indexRange{1, 3})
+}
+
+func TestRecordAppendedDuringADrainIsNeverOverwritten(t *testing.T) {
+	const size = 900_000 // The file has room for four such records.
+	dir := t.TempDir()
+	r := withoutDrains(walLogOf(t, dir, 1))
+	appendEntries(t, r, 1, 1)
+	drainAround(t, r, func() { appendEntries(t, r, 1, size) })
+	for range 4 {
+		appendEntries(t, r, 1, size)
+	}
+	expectEntries(t, reopen(t, r), dir, indexRange{1, 7})
+}
+
+func TestEntryReplacedDuringADrainKeepsItsNewContents(t *testing.T) {
+	r := withoutDrains(walLogOf(t, t.TempDir(), 1))
+	appendEntries(t, r, 1, 1)
+	drainAround(t, r, func() { must(t, r.StoreLog(&raft.Log{Index: 2, Term: 9})) })
+	must(t, r.drain())
+	var l raft.Log
+	if must(t, reopen(t, r).GetLog(2, &l)); l.Term != 9 {
+		t.Errorf("got %+v", l)
+	}
+}
+
+// A start that cannot drain stands for one that is killed before its drain.
+func TestStartThatCannotDrainErasesNothing(t *testing.T) {
+	dir := t.TempDir()
+	r := walLogOf(t, dir, 10)
+	synced, err := os.ReadFile(walPath(r.path))
+	must(t, err)
+	must(t, r.markDeleted(indexRange{6, 10}))
+	must(t, r.Close())
+
+	failed := errors.New("the file cannot be opened")
+	if _, err := open(dir, false, func(string, wal.Cursor) (*wal.File, error) { return nil, failed }); !errors.Is(err, failed) {
+		t.Fatal(err)
+	}
+	must(t, os.WriteFile(walPath(r.path), synced, 0o600)) // A power cut loses the record of the deletion.
+	expectEntries(t, r, dir, indexRange{1, 10})
+}
+
+func TestLogGoesOnUnfencedIfTheWALCannotBeCreated(t *testing.T) {
+	dir := t.TempDir()
+	r := logOf(t, dir, 1)
+	must(t, os.MkdirAll(filepath.Join(walPath(r.path), "obstacle"), 0o700))
+	if r.EnableWAL(func() error { t.Error("older releases are fenced off without a file"); return nil }) == nil {
+		t.Fatal("no error")
+	}
+	appendEntries(t, r, 1, 1)
+	must(t, os.RemoveAll(walPath(r.path)))
+	must(t, r.EnableWAL(noFence))
+	appendEntries(t, r, 1, 1)
+	expectEntries(t, r, dir, indexRange{1, 3})
+}
+
+func TestOnlyTheToolsAcceptDamageInAnUnusedSector(t *testing.T) {
+	dir := t.TempDir()
+	r := walLogOf(t, dir, 1)
+	appendEntries(t, r, 2, 1)
+	must(t, r.Close())
+	b, err := os.ReadFile(walPath(r.path))
+	must(t, err)
+	b[len(b)-1] ^= 1
+	must(t, os.WriteFile(walPath(r.path), b, 0o600))
+	if _, err := Open(dir, false); !errors.As(err, new(*files.CorruptError)) {
+		t.Errorf("the store starts on a failing disk: %v", err)
+	}
+	expectEntries(t, r, dir, indexRange{1, 3})
+}

@@ -16,17 +16,15 @@ const drainBytes = 1 << 20
 
 // EnableWAL makes all later writes go through raft.wal, also after a restart. Releases without that
 // file would overlook its entries, so it first calls fence, which must make them refuse the directory.
-// It can be repeated, but not concurrently with itself or with Close.
+// It can be repeated, but not concurrently with itself or with Close. If it cannot create the file, the log
+// goes on without it.
 func (r *Log) EnableWAL(fence func() error) error {
 	if _, drained := r.cursors(); drained != (wal.Cursor{}) {
 		return fence()
 	}
 	// The file is created before the head names it, and replaces a stray one while that is still allowed.
-	var start wal.Cursor
-	if err := r.attempt(func() (err error) {
-		start, err = wal.Create(walPath(r.path))
-		return err
-	}); err != nil {
+	start, err := wal.Create(walPath(r.path))
+	if err != nil {
 		return err
 	}
 	if err := fence(); err != nil {
@@ -41,7 +39,7 @@ func (r *Log) EnableWAL(fence func() error) error {
 // entries in raft.db. The caller must hold r.writing, or be the only user of the log.
 func (r *Log) resumeWAL(at wal.Cursor) error {
 	if err := r.attempt(func() (err error) {
-		r.wal, err = wal.Open(walPath(r.path), at)
+		r.wal, err = r.openWAL(walPath(r.path), at)
 		return err
 	}); err != nil {
 		return err
@@ -149,7 +147,12 @@ func (r *Log) drain() error {
 	if appended, drained := r.cursors(); appended == drained {
 		return nil
 	}
-	b := r.backlog()
+	return r.drainBacklog(r.backlog())
+}
+
+// drainBacklog stores a backlog, and frees only what it has stored: later writes may have added more. The caller
+// must hold r.storing.
+func (r *Log) drainBacklog(b backlog) error {
 	if err := r.store(b); err != nil {
 		return err
 	}

@@ -37,16 +37,13 @@ const (
 // Open opens the snapshot store in a data directory. It fails if a snapshot's metadata is corrupt.
 func Open(dir string, retain int, log hclog.Logger) (*Snapshots, error) {
 	s := &Snapshots{dir: filepath.Join(dir, SnapshotsDir)}
-	entries, err := os.ReadDir(s.dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, &files.IOError{Path: s.dir, Op: "list", Err: err}
+	_, leftovers, err := s.scan()
+	if err != nil {
+		return nil, err
 	}
-	for _, e := range entries {
-		if !e.IsDir() || strings.HasSuffix(e.Name(), HalfSnapshot) {
-			continue
-		}
-		if err := s.check(e.Name()); err != nil {
-			return nil, err
+	for _, path := range leftovers {
+		if err := os.RemoveAll(path); err != nil {
+			return nil, &files.IOError{Path: path, Op: "remove", Err: err}
 		}
 	}
 	if s.FileSnapshotStore, err = raft.NewFileSnapshotStoreWithLogger(dir, retain, log); err != nil {
@@ -56,34 +53,59 @@ func Open(dir string, retain int, log hclog.Logger) (*Snapshots, error) {
 	return s, nil
 }
 
-// check verifies a snapshot's metadata. It deletes a snapshot that lacks a file, because such a
-// snapshot is left over from an interrupted deletion.
-func (s *Snapshots) check(id string) error {
-	dir := filepath.Join(s.dir, id)
-	for _, f := range []string{snapshotMeta, snapshotState, snapshotSeal} {
-		if _, err := os.Stat(filepath.Join(dir, f)); errors.Is(err, fs.ErrNotExist) {
-			if err := os.RemoveAll(dir); err != nil {
-				return &files.IOError{Path: dir, Op: "remove", Err: err}
-			}
-			return nil
-		}
+// NewestIndex returns the log index of the newest snapshot in a data directory, or 0. It changes nothing.
+func NewestIndex(dir string) (uint64, error) {
+	newest, _, err := (&Snapshots{dir: filepath.Join(dir, SnapshotsDir)}).scan()
+	return newest, err
+}
+
+// scan verifies the metadata of all snapshots. It also returns the paths of those that lack a file, which are
+// left over from an interrupted deletion.
+func (s *Snapshots) scan() (newest uint64, leftovers []string, err error) {
+	entries, err := os.ReadDir(s.dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, nil, &files.IOError{Path: s.dir, Op: "list", Err: err}
 	}
-	path := filepath.Join(dir, snapshotMeta)
+	for _, e := range entries {
+		if !e.IsDir() || strings.HasSuffix(e.Name(), HalfSnapshot) {
+			continue
+		}
+		dir := filepath.Join(s.dir, e.Name())
+		lacks := func(name string) bool {
+			_, err := os.Stat(filepath.Join(dir, name))
+			return errors.Is(err, fs.ErrNotExist)
+		}
+		if lacks(snapshotMeta) || lacks(snapshotState) || lacks(snapshotSeal) {
+			leftovers = append(leftovers, dir)
+			continue
+		}
+		index, err := s.check(e.Name())
+		if err != nil {
+			return 0, nil, err
+		}
+		newest = max(newest, index)
+	}
+	return newest, leftovers, nil
+}
+
+// check verifies a snapshot's metadata, and returns its log index.
+func (s *Snapshots) check(id string) (uint64, error) {
+	path := filepath.Join(s.dir, id, snapshotMeta)
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return &files.IOError{Path: path, Op: "read", Err: err}
+		return 0, &files.IOError{Path: path, Op: "read", Err: err}
 	}
 	var m struct {
 		raft.SnapshotMeta
 		CRC []byte // checksum of the state file, which Raft verifies
 	}
 	if err := json.Unmarshal(b, &m); err != nil {
-		return &files.CorruptError{Path: path, What: "snapshot metadata", Err: err}
+		return 0, &files.CorruptError{Path: path, What: "snapshot metadata", Err: err}
 	}
 	if m.ID != id {
-		return &files.CorruptError{Path: path, What: fmt.Sprintf("its metadata names %q", m.ID)}
+		return 0, &files.CorruptError{Path: path, What: fmt.Sprintf("its metadata names %q", m.ID)}
 	}
-	return s.verify(&m.SnapshotMeta)
+	return m.Index, s.verify(&m.SnapshotMeta)
 }
 
 func (s *Snapshots) verify(m *raft.SnapshotMeta) error {

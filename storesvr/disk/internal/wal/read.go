@@ -16,8 +16,21 @@ import (
 // Appending must resume at the returned Cursor, and only after raft.db has stored it. That Cursor lies
 // beyond every sector of the file, so the remains of a torn record never become part of a new one.
 func Read(path string, from Cursor) (records [][]byte, resume Cursor, err error) {
+	return read(path, from, false)
+}
+
+// Salvage is like Read, but accepts damage in sectors that cannot hold an acknowledged record after the Cursor.
+// Nothing may be appended to such a file.
+func Salvage(path string, from Cursor) (records [][]byte, resume Cursor, err error) {
+	return read(path, from, true)
+}
+
+func read(path string, from Cursor, salvage bool) (records [][]byte, resume Cursor, err error) {
 	named := from != Cursor{}
 	r, err := readRing(path)
+	if err == nil && !salvage {
+		err = r.damage
+	}
 	switch missing := errors.Is(err, fs.ErrNotExist); {
 	case missing && named:
 		const reason = "this node has run with it, but the file is gone"
@@ -26,11 +39,11 @@ func Read(path string, from Cursor) (records [][]byte, resume Cursor, err error)
 		return nil, Cursor{}, nil
 	case err != nil:
 		return nil, Cursor{}, err
-	case !named && r.end == fileSectors:
+	case !named && r.end <= fileSectors:
 		return nil, Cursor{}, nil // The node stopped between creating the file and naming it.
-	case r.sectors[0].file != from.File:
+	case r.file != from.File:
 		return nil, Cursor{}, corrupt(path, "it does not belong to this %s", files.RaftFile)
-	case r.end < from.Synced:
+	case r.mayEndAt() < from.Synced:
 		return nil, Cursor{}, corrupt(path, "it is older than %s: it ends at position %d, before %d",
 			files.RaftFile, r.end, from.Synced)
 	}
@@ -43,6 +56,9 @@ func Read(path string, from Cursor) (records [][]byte, resume Cursor, err error)
 		}
 		records = append(records, record)
 		next += sectorsFor(len(record))
+	}
+	if r.damage != nil && !r.wasNeverWhole(next) {
+		return nil, Cursor{}, r.damage
 	}
 	// A record is begun only when the previous one is durable, so only the last one can be torn.
 	for _, s := range r.sectors {
@@ -57,9 +73,13 @@ func Read(path string, from Cursor) (records [][]byte, resume Cursor, err error)
 	return records, Cursor{File: from.File, Next: nextPage, Synced: from.Synced}, nil
 }
 
-// ring is the verified contents of a file.
+// ring is the contents of a file.
 type ring struct {
+	// sectors has the zero value for each damaged sector, and damage describes the first of them.
 	sectors []sector
+	damage  error
+	// file is the ID in the intact sectors.
+	file uint64
 	// end follows the highest position of any sector.
 	end uint64
 }
@@ -86,15 +106,47 @@ func decodeRing(path string, b []byte) (*ring, error) {
 	for i := range r.sectors {
 		offset := i * sectorBytes
 		s, valid := decodeSector(b[offset : offset+sectorBytes])
-		r.sectors[i], r.end = s, max(r.end, s.position+1)
-		if !valid {
-			return nil, corrupt(path, "sector %d: %v", i, files.ErrChecksum)
-		}
-		if offsetOf(s.position) != offset || s.file != r.sectors[0].file {
-			return nil, corrupt(path, "sector %d was written for another place", i)
+		inPlace := offsetOf(s.position) == offset && (r.file == 0 || s.file == r.file)
+		switch {
+		case valid && inPlace:
+			r.sectors[i], r.file, r.end = s, s.file, max(r.end, s.position+1)
+		case r.damage != nil:
+		case !valid:
+			r.damage = corrupt(path, "sector %d: %v", i, files.ErrChecksum)
+		default:
+			r.damage = corrupt(path, "sector %d was written for another place", i)
 		}
 	}
+	if r.file == 0 {
+		return nil, r.damage
+	}
 	return r, nil
+}
+
+func (r *ring) isDamaged(position uint64) bool { return r.sectors[position%fileSectors].file == 0 }
+
+// mayEndAt returns end, plus the damaged sectors that follow it.
+func (r *ring) mayEndAt() uint64 {
+	end := r.end
+	for r.isDamaged(end) {
+		end++
+	}
+	return end
+}
+
+// wasNeverWhole reports whether an intact sector of an earlier lap lies within the record that would start at a
+// position. That record was then never acknowledged, and the log ends before it.
+func (r *ring) wasNeverWhole(start uint64) bool {
+	sectors := uint64(pageSectors)
+	if first := r.sectors[start%fileSectors]; first.position == start {
+		sectors = sectorsFor(int(first.length))
+	}
+	for position := start; position < start+sectors; position++ {
+		if !r.isDamaged(position) && r.sectors[position%fileSectors].position < start {
+			return true
+		}
+	}
+	return false
 }
 
 // recordAt returns the record that starts at a position. It returns false unless all its sectors,

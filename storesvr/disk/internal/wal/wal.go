@@ -14,8 +14,11 @@ package wal
 import (
 	"crypto/rand"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"syscall"
 
 	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
@@ -52,8 +55,13 @@ type File struct {
 	buffer []byte
 }
 
-// Create atomically replaces the file at path with an empty one, and returns its beginning.
+// Create atomically replaces the file at path with an empty one, and returns its beginning. It fails with ENOSPC
+// unless as much space again stays free, because a disk that it filled even briefly could stop the store.
 func Create(path string) (Cursor, error) {
+	if free, err := files.Free(filepath.Dir(path)); err == nil && free < 2*fileBytes {
+		err := fmt.Errorf("it needs %d MiB free: %w", 2*fileBytes>>20, syscall.ENOSPC)
+		return Cursor{}, &files.IOError{Path: path, Op: "create", Err: err}
+	}
 	var random [8]byte
 	_, _ = rand.Read(random[:]) // it never fails
 	id := binary.LittleEndian.Uint64(random[:]) | 1

@@ -199,7 +199,7 @@ func TestEveryBitFlipIsDetectedInEverySector(t *testing.T) {
 	for offset := 0; offset < fileBytes; offset += sectorBytes {
 		at, bit := offset+f.random.IntN(sectorBytes), byte(1)<<f.random.IntN(8)
 		b[at] ^= bit
-		if _, err := decodeRing(f.path, b); !errors.As(err, new(*files.CorruptError)) {
+		if r, err := decodeRing(f.path, b); err != nil || !errors.As(r.damage, new(*files.CorruptError)) {
 			t.Fatalf("a flip in byte %d: %v", at, err)
 		}
 		b[at] ^= bit
@@ -314,4 +314,47 @@ func TestFailedSyncNamesTheFile(t *testing.T) {
 	if _, err := f.file.Append(nil); !errors.As(err, &failed) || failed.Path != f.path || !errors.Is(err, syscall.EIO) {
 		t.Error(err)
 	}
+}
+
+// A closed descriptor cannot be synced, so only a sync that reaches the kernel fails.
+func TestOpenedFileReallySyncs(t *testing.T) {
+	f := newFixture(t)
+	file, err := Open(f.path, f.drained)
+	must(t, err)
+	must(t, file.sync(file.file))
+	must(t, file.Close())
+	if file.sync(file.file) == nil {
+		t.Error("the sync does nothing")
+	}
+}
+
+func TestSalvageAcceptsDamageOnlyOutsideTheAcknowledgedRecords(t *testing.T) {
+	f := newFixture(t)
+	f.skip(fileBytes/pageBytes - 1) // The records wrap around the end of the file.
+	expect := func(position uint64, sectors int, readable bool) {
+		t.Helper()
+		at := offsetOf(position)
+		before := f.contents()[at : at+sectors*sectorBytes]
+		f.overwrite(at, make([]byte, len(before)))
+		defer f.overwrite(at, before)
+		f.expectCorrupt(f.drained, "checksum")
+		got, _, err := Salvage(f.path, f.drained)
+		if readable && (err != nil || !slices.EqualFunc(got, f.records, bytes.Equal)) {
+			t.Errorf("damage at %d: %d records, %v", position, len(got), err)
+		} else if !readable && !errors.As(err, new(*files.CorruptError)) {
+			t.Errorf("damage at %d, which may hide a record: %v", position, err)
+		}
+	}
+	first := f.drained.Next
+	expect(first-pageSectors, pageSectors, true) // The file ends with this drained record.
+	f.append(1)
+	f.append(2 * pagePayload)
+	end := f.file.end.Next
+	for position := first - 2; position < end+pageSectors+2; position++ {
+		expect(position, 1, position < first || position >= end)
+	}
+	expect(end, pageSectors, false)
+	f.appendTorn(2*pagePayload, func(sector int) bool { return sector != pageSectors+1 })
+	expect(end+2, 1, true)
+	expect(end+pageSectors+1, 1, false) // This sector was the only sign that the record is torn.
 }
