@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/unusedkeys"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -29,7 +30,7 @@ type chunkCopy struct {
 	r       sets.Range
 	records []state.KeyedRecord
 	// unused says where a new key's counter starts in the source Set.
-	unused   unusedKeys
+	unused   unusedkeys.Start
 	imported bool
 	// requestsFrom is the position at which copying the source Set's recent request IDs resumes.
 	requestsFrom uint64
@@ -99,7 +100,7 @@ func (v *mover) importAll(throttle *bulk.Throttle, s *chunkCopy, records []state
 	send := func(chunk []state.KeyedRecord) error {
 		return v.command(v.to, state.Import{
 			Move: v.id, Part: s.part, Range: s.r, From: v.from, Records: chunk,
-			Untouched: s.unused.untouched, Exempt: s.unused.exempt,
+			Untouched: s.unused.Untouched, Exempt: s.unused.Exempt,
 		})
 	}
 	if open && len(records) == 0 {
@@ -161,7 +162,7 @@ func (v *mover) syncAndCompare(s *chunkCopy) error {
 	if err != nil {
 		return err
 	}
-	raised := now.unused.untouched > s.unused.untouched // An exemption begins or ends only together with that.
+	raised := now.unused.Untouched > s.unused.Untouched // An exemption begins or ends only together with that.
 	s.unused = now.unused
 	// Without records, the comparison could not tell that the target has lost the chunk with its data.
 	announce := raised || len(now.records) == 0
@@ -180,9 +181,9 @@ func (v *mover) syncAndCompare(s *chunkCopy) error {
 		}
 		keys += uint64(rep.Count)
 		checksum += rep.Checksum // the digest of the range is the sum of its pages' digests
-		begins = unusedKeysOf(rep).startIn(s.r.Space)
+		begins = unusedKeysOf(rep).In(s.r.Space)
 	}
-	if inSource := now.unused.startIn(s.r.Space); begins < inSource {
+	if inSource := now.unused.In(s.r.Space); begins < inSource {
 		return fmt.Errorf("range %s: unused keys would start above %d in the target, but start above %d in the source: nothing was moved", s.r, begins, inSource)
 	}
 	s.keys, s.checksum = uint64(len(now.records)), codec.Digest(now.records)

@@ -26,7 +26,7 @@ func (svc *Service) confirmForgotten(c state.Command, refusal state.Reply) state
 			outcome.Detail = "the Set has lost its data: the migration continues once it is restored"
 		case !slices.Equal(st.Ranges, sets.Normal(p.Map.Owned(st.Genesis.Set))):
 			outcome.Detail = "the Set has lost its data, and its ranges differ from the directory's: " +
-				`if this lasts, follow "A Set is lost" in docs/operate/recovery.md`
+				`if this lasts, follow "A Set is lost" in docs/operate/recovery-exceptions.md`
 		default:
 			outcome = state.Reply{}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/diskroom"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/unusedkeys"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -46,7 +47,8 @@ func (svc *Service) Start(ctx context.Context, q *seqpb.SetMoveRequest) (*seqpb.
 		return nil, err
 	}
 	// A dry run only warns, because seqctl set balance counts keys with dry runs to any target.
-	warning, refused := checkUnusedKeys(q, plan, unusedKeysOf(from.UnusedKeys), unusedKeysOf(to.UnusedKeys), spaces)
+	unused := unusedkeys.Move{From: q.From, To: q.To, Source: unusedKeysOf(from.UnusedKeys), Target: unusedKeysOf(to.UnusedKeys)}
+	warning, refused := checkUnusedKeys(unused, plan, spaces)
 	if refused && !q.DryRun {
 		return nil, status.Invalidf("%s", warning)
 	}
@@ -63,6 +65,9 @@ func (svc *Service) Start(ctx context.Context, q *seqpb.SetMoveRequest) (*seqpb.
 		return &seqpb.MoveStatus{
 			From: q.From, To: q.To, Ranges: sets.Texts(plan, spaces), State: "prepare", KeysTotal: total, Warning: warning,
 			Parts: uint32((total + uint64(svc.cfg.PartKeys) - 1) / uint64(svc.cfg.PartKeys)),
+
+			SourceUntouched: from.UnusedKeys.GetUntouched(), SourceExemptSpaces: from.UnusedKeys.GetExemptSpaces(),
+			TargetUntouched: to.UnusedKeys.GetUntouched(), TargetExemptSpaces: to.UnusedKeys.GetExemptSpaces(),
 		}, nil
 	}
 	rep, err := svc.leader.Decree(ctx, state.StartMove{From: q.From, To: q.To, Ranges: ranges, NowMS: time.Now().UnixMilli()})

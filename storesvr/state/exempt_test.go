@@ -6,6 +6,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/internal/unusedkeys"
 	"github.com/seqsvr/seqsvr/sets"
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -105,6 +106,14 @@ func TestMigrationNeverLowersTheStartOfUnusedKeys(t *testing.T) {
 				s.restore(c.targetMargin, c.targetExempt...)
 			}
 			r := sets.Whole(terms.DefaultSpaces()[c.chunk-1])
+			move := unusedkeys.Move{
+				Source: unusedkeys.Start{Untouched: c.sourceMargin, Exempt: c.sourceExempt},
+				Target: unusedkeys.Start{Untouched: c.targetMargin, Exempt: c.targetExempt},
+			}
+			_, refused := move.Check(terms.DefaultSpaces()[c.chunk-1])
+			if start := move.Target.After(move.Source).In(uidSpace); refused != c.refused || start != c.wantStart {
+				t.Errorf("the prediction is a start at %d, and refused %t", start, refused)
+			}
 			rep := s.apply(Import{Move: 1, Part: 1, Range: r, From: "s1", Untouched: c.sourceMargin, Exempt: c.sourceExempt})
 			if (rep.Refusal != OK) != c.refused || s.UntouchedIn(uidSpace) != c.wantStart {
 				t.Errorf("%v; unused uids start at %d", rep.Refusal, s.UntouchedIn(uidSpace))

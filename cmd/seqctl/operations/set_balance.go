@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/brief"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/unusedkeys"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 )
@@ -27,6 +29,8 @@ type balanceJSON struct {
 	DryRun bool              `json:"dry_run"`
 	Keys   uint64            `json:"keys"`
 	Moves  []balanceMoveJSON `json:"moves"`
+	// LeftOut has the migrations that a balance needs, but that their targets would refuse.
+	LeftOut []balanceMoveJSON `json:"left_out,omitempty"`
 }
 
 type balanceMoveJSON struct {
@@ -43,6 +47,7 @@ type balancing struct {
 	spaces      []terms.Space
 	sets        []*seqpb.SetSummary
 	drains      drainWatch
+	leftOut     []balance.Move
 }
 
 func setBalanceCommand(a *app.App) *cobra.Command {
@@ -56,7 +61,10 @@ every Set is within 5% of its share. After an interruption, run the command agai
 With more than five migrations, it shows each space's totals; --output json lists them all.
 
 It waits for migrations that are running. If one of them empties a Set, the command stops
-instead of refilling that Set.`,
+instead of refilling that Set.
+
+After a recovery with --counters, some keys may be unable to move. The plan names them.
+The command then makes the other migrations, and exits with status 1.`,
 		Example: `  seqctl set balance --dry-run
   seqctl set balance --yes`,
 		Args: cobra.NoArgs,
@@ -100,6 +108,9 @@ func (b *balancing) run(c *cobra.Command) error {
 		}
 	}
 	b.print(b.summary(moves))
+	if len(b.leftOut) > 0 && !b.dryRun {
+		return fmt.Errorf("the Sets are not fully balanced: %d migrations were left out, for the reasons above", len(b.leftOut))
+	}
 	return nil
 }
 
@@ -167,21 +178,48 @@ func (b *balancing) plan(ctx context.Context) (moves []balance.Move, err error) 
 		}
 		moves = append(moves, more...)
 	}
-	// Find a target that cannot take keys before any have moved.
+	return b.rehearse(ctx, moves)
+}
+
+// rehearse checks the migrations before any key has moved, and leaves out those that their target would refuse.
+// A target can take over its first source's exemption from the restore margin, so each migration is checked
+// against what the earlier ones leave behind.
+func (b *balancing) rehearse(ctx context.Context, moves []balance.Move) (possible []balance.Move, err error) {
 	var warnings []string
+	received := map[string]unusedkeys.Start{}
+	startOf := func(set string, now unusedkeys.Start) unusedkeys.Start {
+		if later, changed := received[set]; changed {
+			return later
+		}
+		return now
+	}
 	for _, m := range moves {
 		found, err := b.try(ctx, m, 1)
 		if err != nil {
 			return nil, err
 		}
-		if found.Warning != "" {
-			warnings = append(warnings, "warning: "+found.Warning)
+		unused := unusedkeys.Move{
+			From: m.From, Source: startOf(m.From, unusedkeys.Of(found.SourceUntouched, found.SourceExemptSpaces)),
+			To: m.To, Target: startOf(m.To, unusedkeys.Of(found.TargetUntouched, found.TargetExemptSpaces)),
 		}
+		space := b.spaces[slices.IndexFunc(b.spaces, func(s terms.Space) bool { return s.ID == m.Ranges[0].Space })]
+		problem, refused := unused.Check(space)
+		if refused {
+			fmt.Fprintf(b.Err, "warning: leaving out the migration of %d keys: %s\n", m.Keys, problem)
+			b.leftOut = append(b.leftOut, m)
+			continue
+		}
+		// A first Set of an older release reports only its own warning.
+		if problem = cmp.Or(problem, found.Warning); problem != "" {
+			warnings = append(warnings, "warning: "+problem)
+		}
+		received[m.To] = unused.Target.After(unused.Source)
+		possible = append(possible, m)
 	}
 	if len(warnings) > 0 {
 		fmt.Fprintln(b.Err, brief.Join(warnings, "\n"))
 	}
-	return moves, nil
+	return possible, nil
 }
 
 // storedKeys returns a Measure that counts keys with dry runs.
@@ -231,6 +269,9 @@ func (b *balancing) summary(moves []balance.Move) balanceJSON {
 		j.Moves = append(j.Moves, balanceMoveJSON{m.From, m.To, sets.Texts(m.Ranges, b.spaces), m.Keys})
 		j.Keys += m.Keys
 	}
+	for _, m := range b.leftOut {
+		j.LeftOut = append(j.LeftOut, balanceMoveJSON{m.From, m.To, sets.Texts(m.Ranges, b.spaces), m.Keys})
+	}
 	return j
 }
 
@@ -250,6 +291,8 @@ func (b *balancing) print(j balanceJSON) {
 	switch {
 	case len(b.sets) < 2:
 		fmt.Fprintln(&b.Out, "nothing to move: the cluster has one Set; seqctl set create adds another")
+	case len(j.Moves) == 0 && len(j.LeftOut) > 0:
+		fmt.Fprintln(&b.Out, "nothing can move")
 	case len(j.Moves) == 0:
 		fmt.Fprintln(&b.Out, "nothing to move: every space is balanced, or too small")
 	case b.dryRun:

@@ -491,6 +491,12 @@ type MoveStatus struct {
 
 	// In the reply to SetMove: what the operator should know about the migration.
 	Warning string `protobuf:"bytes,18,opt,name=warning" json:"warning,omitempty"`
+
+	// In the reply to a dry run: where keys without a record start in each Set, as in ExportReply.
+	SourceUntouched    uint64   `protobuf:"varint,19,opt,name=source_untouched" json:"source_untouched,omitempty"`
+	SourceExemptSpaces []uint32 `protobuf:"varint,20,rep,packed,name=source_exempt_spaces" json:"source_exempt_spaces,omitempty"`
+	TargetUntouched    uint64   `protobuf:"varint,21,opt,name=target_untouched" json:"target_untouched,omitempty"`
+	TargetExemptSpaces []uint32 `protobuf:"varint,22,rep,packed,name=target_exempt_spaces" json:"target_exempt_spaces,omitempty"`
 }
 
 func (x *MoveStatus) Reset() { *x = MoveStatus{} }
@@ -623,6 +629,34 @@ func (x *MoveStatus) GetWarning() string {
 		return x.Warning
 	}
 	return ""
+}
+
+func (x *MoveStatus) GetSourceUntouched() uint64 {
+	if x != nil {
+		return x.SourceUntouched
+	}
+	return 0
+}
+
+func (x *MoveStatus) GetSourceExemptSpaces() []uint32 {
+	if x != nil {
+		return x.SourceExemptSpaces
+	}
+	return nil
+}
+
+func (x *MoveStatus) GetTargetUntouched() uint64 {
+	if x != nil {
+		return x.TargetUntouched
+	}
+	return 0
+}
+
+func (x *MoveStatus) GetTargetExemptSpaces() []uint32 {
+	if x != nil {
+		return x.TargetExemptSpaces
+	}
+	return nil
 }
 
 // User is a login with its role and restrictions.

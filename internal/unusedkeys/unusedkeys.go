@@ -1,0 +1,66 @@
+// Package unusedkeys predicts what a migration does to the keys that have no record yet. Such keys start above
+// a Set's restore margins, except in the spaces that have continued from a file of counters.
+//
+// The stores enforce these rules in storesvr/state. The first Set and seqctl use this package to explain them
+// before any key moves.
+package unusedkeys
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// Start says where the unused keys of a Set start, as state.Meta does.
+type Start struct {
+	Untouched terms.Seq
+	Exempt    []terms.SpaceID
+}
+
+// Of returns the Start that the fields of a reply describe.
+func Of(untouched uint64, exempt []uint32) Start {
+	s := Start{Untouched: terms.Seq(untouched)}
+	for _, space := range exempt {
+		s.Exempt = append(s.Exempt, terms.SpaceID(space))
+	}
+	return s
+}
+
+// In returns the counter value at which a new key of a space starts.
+func (s Start) In(space terms.SpaceID) terms.Seq {
+	if slices.Contains(s.Exempt, space) {
+		return 0
+	}
+	return s.Untouched
+}
+
+// After returns a Set's Start once it has received any keys from a source.
+func (s Start) After(source Start) Start {
+	if s.Untouched == 0 && len(source.Exempt) > 0 {
+		s.Exempt = source.Exempt
+	}
+	s.Untouched = max(s.Untouched, source.Untouched)
+	return s
+}
+
+// Move is a migration between two named Sets.
+type Move struct {
+	From, To       string
+	Source, Target Start
+}
+
+// Check explains what the migration does to a space that one of its Sets has recovered from a file of counters,
+// and the other with a margin. It returns "" for any other space.
+func (m Move) Check(space terms.Space) (problem string, refused bool) {
+	switch source, target := m.Source.In(space.ID), m.Target.In(space.ID); {
+	case source > 0 && slices.Contains(m.Target.Exempt, space.ID):
+		return fmt.Sprintf("set %q cannot take keys of space %s from set %q, whose unused keys start above %d: "+
+			"they would start at 1, and could repeat numbers: leave them where they are, or move them to a Set "+
+			"that has no keys from a recovery with --counters", m.To, space.Name, m.From, source), true
+	case target > 0 && slices.Contains(m.Source.Exempt, space.ID):
+		return fmt.Sprintf("new keys of space %s start at 1 in set %q, but above %d once their range is in set %q, "+
+			"which has a restore margin", space.Name, m.From, target, m.To), false
+	}
+	return "", false
+}
