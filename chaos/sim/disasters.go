@@ -280,6 +280,7 @@ func (c *Cluster) reopen(set *simSet) {
 	time.Sleep(2 * c.opt.TTL)
 	// Recovery adds this margin to every counter. A margin of 0 could let numbers be issued twice.
 	margin := c.issuedBeyond(set) + 1
+	c.noteRestore(set)
 	end := c.recorder.Fault(history.Fault{Name: "reopen", Raised: int64(margin), Losses: 1})
 	defer end()
 	for range operatorTries {
@@ -294,6 +295,13 @@ func (c *Cluster) reopen(set *simSet) {
 		}
 	}
 	c.monitor.violation("set %s cannot be reopened", set.name)
+}
+
+// noteRestore allows a Set's counters to jump by a margin; see expectNoJumps.
+func (c *Cluster) noteRestore(set *simSet) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	set.restored = true
 }
 
 func (c *Cluster) await(set *simSet, patience time.Duration, is func(*state.State) bool) (found bool) {

@@ -27,6 +27,7 @@ const convergeTimeout = 15 * time.Second
 //   - The replicas of a Set are equal.
 //   - Every key belongs to one Set.
 //   - No issued number is above its key's stored upper bound.
+//   - No counter has jumped by a restore margin in a Set that has stayed open.
 func (c *Cluster) examine() {
 	var found []*replica
 	for _, set := range c.sets {
@@ -47,6 +48,31 @@ func (c *Cluster) examine() {
 		}
 	}
 	c.compareIssued(found)
+	for i, r := range found {
+		c.expectNoJumps(c.sets[i], r)
+	}
+}
+
+// expectNoJumps checks that the disasters of other Sets have not advanced the counters of a Set that was never
+// restored. The history's checker cannot, because it allows each margin for every key.
+func (c *Cluster) expectNoJumps(set *simSet, r *replica) {
+	c.mu.Lock()
+	restored := set.restored
+	c.mu.Unlock()
+	if restored {
+		return
+	}
+	if r.meta.Raised > 0 {
+		c.monitor.violation("set %s has lost nothing, but has added a margin of %d", set.name, r.meta.Raised)
+	}
+	if r.meta.Untouched > 0 { // It has received keys from a restored Set, with their gaps.
+		return
+	}
+	for k, gaps := range r.gaps {
+		if slices.ContainsFunc(gaps, func(g state.Gap) bool { return g.Cause == state.CauseRestore }) {
+			c.monitor.violation("set %s has lost nothing, but key %v has jumped: %v", set.name, k, gaps)
+		}
+	}
 }
 
 func (c *Cluster) examineSet(set *simSet) *replica {

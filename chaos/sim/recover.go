@@ -119,6 +119,7 @@ func (c *Cluster) recoverOnWith(id string, reconcile func(*state.Meta) *state.Me
 			margin = max(margin, last-most+1)
 		}
 	}
+	c.noteRestore(c.setOf(id))
 	defer c.recorder.Fault(history.Fault{Name: "reopen", Raised: int64(margin), Losses: 1})()
 	if c.owners != nil {
 		c.owners.rewound(c.setOf(id).name, 0)

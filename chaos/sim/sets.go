@@ -25,6 +25,8 @@ type simSet struct {
 	// The stores field lists the Raft group's current members. The slice is never modified in
 	// place.
 	stores []string
+	// restored is set once the operator has reopened or recovered the Set. Cluster.mu guards it.
+	restored bool
 }
 
 // These are the names of the first two Sets. The first stores the directory of key ranges, and

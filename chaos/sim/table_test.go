@@ -82,6 +82,8 @@ func (p *dropPlay) recoverSet(set *simSet, withTable bool) (tookTable bool) {
 			return current
 		}
 	}
+	other := p.sets[1-slices.Index(p.sets, set)]
+	before := p.skippedByRestores(other)
 	testenv.Must(p.t, p.recoverOnWith(set.stores[0], reconcile, func(plan *rebuild.Plan) {
 		tookTable = withTable && p.addTable(plan)
 	}))
@@ -89,9 +91,38 @@ func (p *dropPlay) recoverSet(set *simSet, withTable bool) (tookTable bool) {
 	p.startAlloc(set.allocs[0])
 	if set == p.sets[0] {
 		p.expectLoss(p.sets[1].allocs[0])
-		p.reopen(p.sets[1]) // if it has closed itself
+		if p.Cluster.await(other, 3*p.opt.TTL, func(st *state.State) bool { return st.Closed != "" }) {
+			p.reopen(other)
+			return tookTable
+		}
+	}
+	for k, skipped := range p.skippedByRestores(other) {
+		if was, owned := before[k]; owned && skipped > was {
+			p.monitor.violation("key %v of the open set %s has jumped by %d", k, other.name, skipped-was)
+		}
 	}
 	return tookTable
+}
+
+// skippedByRestores returns how far margins have advanced each stored key of a Set, including pending margins.
+func (p *dropPlay) skippedByRestores(set *simSet) map[terms.Key]terms.Seq {
+	skipped, used := map[terms.Key]terms.Seq{}, p.lastSeen()
+	p.must(p.Cluster.await(set, time.Minute, func(st *state.State) bool {
+		for k := range used {
+			rec, stored := st.Keys.Get(k)
+			if !stored || !st.Owns(k) {
+				continue
+			}
+			skipped[k] = st.MostIssuedIn(k.Space, rec) - rec.Bound
+			for _, g := range st.Keys.Gaps(k) {
+				if g.Cause == state.CauseRestore {
+					skipped[k] += g.To - g.From + 1
+				}
+			}
+		}
+		return true
+	}), "set %s has no leader", set.name)
+	return skipped
 }
 
 // loseAndRecover loses a Set, and recovers it from a copy that is two seconds old.
