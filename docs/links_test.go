@@ -124,3 +124,15 @@ func TestBrokenLinksAreFound(t *testing.T) {
 		t.Errorf("got %q, want %q", broken, want)
 	}
 }
+
+// A message names a procedure by its title, which must be a heading or a row of a table on that page.
+func TestProceduresThatMessagesNameExist(t *testing.T) {
+	named := regexp.MustCompile(`"([A-Z][^"\\\n]+)\\?" in (docs/[\w/-]+\.md)`)
+	for _, name := range files(t, ".go", ".js") {
+		for _, m := range named.FindAllStringSubmatch(read(t, name), -1) {
+			if page := read(t, m[2]); !strings.Contains(page, "# "+m[1]+"\n") && !strings.Contains(page, "\n| "+m[1]) {
+				t.Errorf("%s: %s has no procedure %q", name, m[2], m[1])
+			}
+		}
+	}
+}

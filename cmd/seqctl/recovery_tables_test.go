@@ -82,6 +82,8 @@ func TestRestoreContinuesSpacesFromFiles(t *testing.T) {
 	short := strings.Replace(d.restore, "chat.csv", filepath.Base(d.write("short.csv", "old,57\n")), 1)
 	for command, says := range map[string]string{
 		short:                  "pass --accept 2,",
+		short + " --accept 1":  `("old" has 57 in the file and 58 in the backup)`,
+		short + " --accept 3":  "@chat has no row in the file and 7 in the backup)",
 		d.restore + " --close": "cannot be combined",
 		d.restore + " --counters conv=" + d.write("conv.csv", "order,5\n"):   "ID generators",
 		d.restore + " --counters other=" + d.write("other.csv", "order,5\n"): "no such space",
@@ -152,7 +154,7 @@ func TestRestoreOfOneSetTakesOnlyItsRowsOfAFile(t *testing.T) {
 		_, _, says := ctl(server, strings.Fields(restore+d.write("short.csv", "70,7\n"))...)
 		return strings.Contains(says, "lacks 1 keys")
 	})
-	expectRun(t, server, "", restore+d.write("uid.csv", "7,7\n8,2\n70,9\n"), 0, "skipping 1 rows", "open again: s2")
+	expectRun(t, server, "", restore+d.write("uid.csv", "7,7\n8,2\n70,9\n"), 0, "skipping 1 rows", "restored and then opened: s2\n", "open again: s2")
 	d.expectNext(server, "uid", "7=8", "8=3", "9=1", "70=8")
 }
 
@@ -190,6 +192,37 @@ func TestExemptionTravelsWithMigratingKeys(t *testing.T) {
 	expectRun(t, server, "", away+" --yes", 0, "warning: new keys of space chat start at 1")
 	d.expectNext(server, "chat", "old=62", "newer=1001")
 	expectRun(t, server, "", "--space chat set move --from s3 --to s1 --all --yes", 1, "refused", "could repeat numbers")
+}
+
+// The empty s3 would take over the exemption of s1, and then refuse the keys of s2, which has a margin.
+func TestBalanceSaysBeforehandWhichKeysCannotMove(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	d := newTableDisaster(t)
+	c := d.startEmpty(3)
+	server := c.Endpoints().RPC
+	d.run(server, d.restore)
+	testenv.Must(t, c.WaitReady(t.Context()))
+	_, err := c.Store(1).Admin().CloseSet(t.Context(), &seqpb.CloseSetRequest{Reason: "its data is stale"})
+	testenv.Must(t, err)
+	d.run(server, "reopen --margin 50 --yes", "--space chat set move --from s1 --to s2 --range 9223372036854775808- --yes")
+
+	const balance, refusal = "--space chat set balance ", `set "s3" cannot take keys of space chat from set "s2"`
+	expectRun(t, server, "", balance+"--dry-run -o json", 0, refusal, `"left_out":[{"from":"s2","to":"s3"`)
+	expectRun(t, server, "", balance+"--yes", 1, refusal, "migration 1 of 1:", "not fully balanced")
+	expectRun(t, server, "", balance+"--yes", 1, refusal, "nothing can move")
+	d.expectNext(server, "chat", "old=61")
+}
+
+func TestImportWarnsWithAnExampleWhenItTrimsAName(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC
+	expectRun(t, server, "a,1\nsales ,7\n hr,4\n", "--space conv import -", 0, "3 raised",
+		`warning: 2 keys may be imported under another name; for example, line 2: key "sales "`)
+	if _, _, says := ctl(server, "import", "--dry-run", (&tableDisaster{t: t, dir: t.TempDir()}).write("uids.csv", " 7 ,1\n")); says != "" {
+		t.Errorf("a uid has no blanks, but the import says: %s", says)
+	}
 }
 
 func TestReleasedSeqctlAddsTheMarginToAnExemptSpace(t *testing.T) {

@@ -135,7 +135,7 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	}
 	data, g := "the data of "+cmp.Or(since, all[0].AsOf()).Format(time.RFC3339), merged.Meta.Genesis
 	assumed.Announce(out, data)
-	if err := r.counters.Check(out, terms.Seq(assumed.Margin), 0); err != nil {
+	if err := r.counters.Check(out, terms.Seq(assumed.Margin), 0, journal.Latest(g.Cluster)); err != nil {
 		return false, err
 	}
 	exception := r.counters.Exception()

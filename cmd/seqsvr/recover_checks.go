@@ -27,7 +27,7 @@ import (
 const (
 	// askTimeout bounds the wait for stores that are presumed dead.
 	askTimeout     = 2 * time.Second
-	multiSetRemedy = `use newer data, or follow "A Set's data predates a migration" in docs/operate/recovery.md`
+	multiSetRemedy = `use newer data, or follow "A Set's data predates a migration" in docs/operate/recovery-exceptions.md`
 )
 
 // dialer returns one with the node's certificate, and without a token.

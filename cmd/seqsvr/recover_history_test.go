@@ -130,6 +130,7 @@ func (m *machine) advance(uid int, by, reserved terms.Seq) {
 			rec.Epoch = section.Epoch
 		}
 		gaps := st.Gaps(key)
+		rec.HoleAtFloor = len(gaps) > 0 && gaps[len(gaps)-1].To == rec.Floor
 		st.Keys.Put(key, rec)
 		st.Keys.PutGaps(key, gaps)
 	})

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -9,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/cmd/internal/copies"
+	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -24,6 +28,13 @@ func (m *machine) useTable(text string, flags ...string) {
 	path := filepath.Join(filepath.Dir(m.data), "last.csv")
 	m.must(os.WriteFile(path, []byte(text), 0o600))
 	m.flags = append([]string{"--counters", "uid=" + path}, flags...)
+}
+
+// ageTable moves the date of the file back, and returns it.
+func (m *machine) ageTable(by time.Duration) string {
+	exported := time.Now().Add(-by)
+	m.must(os.Chtimes(strings.TrimPrefix(m.flags[1], "uid="), exported, exported))
+	return exported.UTC().Format(time.RFC3339)
 }
 
 // machineWithBackup has lost its data. In its backup, uid 0 is at 60 with 100 more reserved, and uid 1 at 7.
@@ -82,8 +93,8 @@ func TestRecoveryRefusesALikelyWrongFileAndChangesNothing(t *testing.T) {
 		"empty":             {file: "", says: "it is empty"},
 		"only a header":     {file: "uid,last_seq\n", flags: []string{"--accept", "2"}, says: "last.csv"},
 		"cut within a row":  {file: "1,7\n0,6", says: "line break"},
-		"cut after a row":   {file: "0,60\n", says: "lacks 1 keys"},
-		"outdated":          {file: "0,59\n1,7\n", says: "behind the backup for 1 keys"},
+		"cut after a row":   {file: "0,60\n", says: "lacks 1 keys that have issued numbers (uid 1 has no row in the file and 7 in the backup)"},
+		"outdated":          {file: "0,59\n1,7\n", says: "behind the backup for 1 keys (uid 0 has 59 in the file and 60 to 160 in the backup)"},
 		"another count":     {file: "0,59\n1,7\n", flags: []string{"--accept", "1000"}, says: "pass --accept 1,"},
 		"another space":     {file: "7,1\n8,1\n", says: "lacks 2 keys"},
 		"names":             {file: good + "alice:bob,3\n", says: "line 3"},
@@ -137,8 +148,7 @@ func TestRecoveryMissesAKeyThatHasOnlyAReservation(t *testing.T) {
 func TestRecoveryTakesTheSameFileAgainOnlyUntilItsKeysAreUsed(t *testing.T) {
 	m, backup := machineWithBackup(t)
 	m.useTable("0,62\n1,7\n")
-	exported := time.Now().Add(-time.Minute)
-	m.must(os.Chtimes(strings.TrimPrefix(m.flags[1], "uid="), exported, exported))
+	m.ageTable(time.Second)
 	for range 2 {
 		_, err := m.recover(tableMargin, backup, nil)
 		m.must(err)
@@ -151,6 +161,133 @@ func TestRecoveryTakesTheSameFileAgainOnlyUntilItsKeysAreUsed(t *testing.T) {
 	if out, err := m.recover(tableMargin, backup, nil); err != nil || m.holds[m.data] != (counters{62, 50}) {
 		t.Errorf("the counters are %v: %v\n%s", m.holds[m.data], err, out)
 	}
+}
+
+func TestRecoveryRefusesAFileThatIsOlderThanAReservation(t *testing.T) {
+	m, backup := machineWithBackup(t)
+	m.useTable("0,62\n1,7\n")
+	date := m.ageTable(72 * time.Hour)
+	out, err := m.recover(tableMargin, backup, nil)
+	says := fmt.Sprint(err)
+	if !strings.Contains(says, "uid 0 has 62 in the file") || strings.Contains(says, "--accept") || !strings.Contains(out, "dated "+date) {
+		t.Errorf("%s\n%s", says, out)
+	}
+}
+
+// A margin that is still to be added looks like a reservation, but is no sign of use.
+func TestRecoveryThatForgotTheFileCanBeRepeatedUntilAKeyIsUsed(t *testing.T) {
+	for _, used := range []bool{false, true} {
+		m, backup := machineWithBackup(t)
+		_, err := m.recover(tableMargin, backup, nil)
+		m.must(err)
+		if used {
+			m.advance(1, 0, 100)
+		}
+		m.useTable("0,62\n1,7\n")
+		m.ageTable(time.Hour)
+		out, err := m.recover(tableMargin, nil, nil)
+		if (err != nil) != used || !strings.Contains(out, "older than the restore of") {
+			t.Errorf("used %t: %v\n%s", used, err, out)
+		}
+	}
+}
+
+// The manual's last step writes the file again, moments before a backup.
+func TestRecoveryRefusesTheLastExportOfAnEarlierRecovery(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		m, backup := machineWithBackup(t)
+		m.useTable("0,62\n1,7\n")
+		_, err := m.recover(tableMargin, backup, nil)
+		m.must(err)
+		m.useTable("0,62\n1,7\n")
+		time.Sleep(50 * time.Millisecond)
+		if !lost {
+			m.advance(1, 0, 100)
+		}
+		m.backUp(true)
+		if lost {
+			m.lose(m.data)
+		}
+		if out, err := m.recover(tableMargin, backup, nil); !strings.Contains(fmt.Sprint(err), "may have been used") {
+			t.Errorf("lost %t: %v\n%s", lost, err, out)
+		}
+		m.useTable("0,62\n1,9\n")
+		if out, err := m.recover(tableMargin, backup, nil); err != nil || m.holds[m.data] != (counters{62, 9}) {
+			t.Errorf("lost %t, with a new export: %v\n%s", lost, err, out)
+		}
+	}
+}
+
+// A restore of another Set sees all the backups that this one has ever made.
+func TestOpenSetIsSparedAfterAnySeriesOfRecoveries(t *testing.T) {
+	testenv.Slow(t)
+	for seed := range uint64(60) {
+		random, m := testenv.Rand(seed, 11), newMachine(t, cluster.MemoryDir(t))
+		var stored counters
+		var backups []string
+		for range 3 {
+			uid, reserved := random.IntN(len(stored)), terms.Seq(random.IntN(2)*10_000)
+			m.advance(uid, 5, reserved)
+			stored[uid] = m.holds[m.data][uid] - reserved
+			backups = append(backups, m.backUp(false))
+			if m.flags = nil; random.IntN(2) == 0 {
+				m.useTable(fmt.Sprintf("0,%d\n1,%d\n2,%d\n3,%d\n", stored[0], stored[1], stored[2], stored[3]))
+			}
+			out, err := m.recover(restores.MarginFlag(1+random.IntN(2)*10_000_000), nil, nil)
+			if err != nil {
+				t.Fatalf("seed %d: %v\n%s", seed, err, out)
+			}
+			if !m.isSpared(backups) {
+				t.Fatalf("seed %d: a restore would advance the Set after %d recoveries", seed, len(backups))
+			}
+		}
+	}
+}
+
+func TestOpenSetIsAdvancedOnlyIfItsRecoveryHasMissedNumbers(t *testing.T) {
+	for missed, spared := range map[terms.Seq]bool{tableMargin: true, tableMargin + 1: false} {
+		m := newMachine(t, cluster.MemoryDir(t))
+		m.advance(0, 60, 0)
+		old := m.backUp(false)
+		m.advance(0, missed, 0)
+		unseen := m.backUp(false)
+		m.lose(m.data)
+		_, err := m.recover(tableMargin, []string{old}, nil)
+		m.must(err)
+		if m.isSpared([]string{unseen}) != spared {
+			t.Errorf("with %d missed numbers, spared is not %t", missed, spared)
+		}
+	}
+}
+
+func TestOpenSetIsSparedAfterItHasReleasedAReservation(t *testing.T) {
+	m := newMachine(t, cluster.MemoryDir(t))
+	m.advance(0, 60, 10_000)
+	backup := m.backUp(false)
+	m.holds[m.data] = counters{60}
+	m.advance(0, 1, 0)
+	if !m.isSpared([]string{backup}) {
+		t.Error("a restore with a small margin would advance the Set")
+	}
+}
+
+// isSpared reports whether a restore of the backups with a small margin, while another Set is closed, would leave
+// this machine's Set as it is.
+func (m *machine) isSpared(backups []string) bool {
+	ctx, survey := context.Background(), &copies.Survey{Notes: io.Discard}
+	defer survey.Close()
+	m.must(survey.AddNamed(ctx, backups))
+	live, err := copies.ReadNamed(ctx, m.backUp(false), io.Discard)
+	m.must(err)
+	open := copies.TargetSet{Name: "s1", Ranges: live.Ranges()}
+	plan, err := copies.Prepare(ctx, survey, copies.Request{
+		Cluster: "c", ClusterID: live.ID(), Spaces: live.Meta.Spaces(), Margin: 100,
+		Sets: []copies.TargetSet{open, {Name: "s2", Closed: true, Lost: true}},
+	}, "")
+	m.must(err)
+	spared, err := plan.Spares(ctx, open, func() (*copies.Copy, error) { return live, nil })
+	m.must(err)
+	return spared
 }
 
 func TestRecoveryRefusesAFileForDataThatCannotTakeIt(t *testing.T) {

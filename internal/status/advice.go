@@ -16,3 +16,6 @@ func DescribeClosed(reason string) string {
 	}
 	return reason
 }
+
+// StaleRangesRemedy is the advice for a Set that is closed with StaleRanges.
+const StaleRangesRemedy = `follow "A Set's data predates a migration" in docs/operate/recovery-exceptions.md`

@@ -45,9 +45,6 @@ func StaleRanges(keys, owner string) string {
 // HasStaleRanges reports whether a Set stopped serving because its data lacks a migration.
 func HasStaleRanges(reason string) bool { return strings.HasPrefix(reason, staleRanges) }
 
-// StaleRangesRemedy is the advice for a Set that is closed with StaleRanges.
-const StaleRangesRemedy = `follow "A Set's data predates a migration" in docs/operate/recovery.md`
-
 // NeedsRestore reports whether a Set that stopped serving for the given reason should be restored
 // from a backup rather than simply reopened.
 func NeedsRestore(reason string) bool { return AwaitsRestore(reason) || HasNewerBackup(reason) }

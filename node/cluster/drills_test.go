@@ -18,7 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
-// drill runs the commands of a procedure in docs/operate/recovery.md or separate-tiers.md against real processes.
+// drill runs the commands of a recovery procedure in the manual against real processes.
 type drill struct {
 	t      *testing.T
 	p      *Processes
@@ -58,11 +58,13 @@ var drilled = []string{
 
 func guide(t *testing.T) string {
 	t.Helper()
-	recovery, err := os.ReadFile("../../docs/operate/recovery.md")
-	must(t, err)
-	tiers, err := os.ReadFile("../../docs/operate/separate-tiers.md")
-	must(t, err)
-	return string(recovery) + "\n" + string(tiers)
+	var pages []string
+	for _, name := range []string{"recovery", "recovery-exceptions", "separate-tiers"} {
+		page, err := os.ReadFile("../../docs/operate/" + name + ".md")
+		must(t, err)
+		pages = append(pages, string(page))
+	}
+	return strings.Join(pages, "\n")
 }
 
 func TestEveryRecoveryProcedureHasATest(t *testing.T) {

@@ -96,7 +96,7 @@ var explainedIn = map[string]string{
 	"seqctl certs rotate-ca": "[Rotate the CA](../operate/security.md#rotate-the-ca)",
 	"seqctl cutover":         "[Live cutover](../use/cutover.md)",
 	"seqctl cutover start":   "[Live cutover](../use/cutover.md)",
-	"seqctl reopen":          "[Recovery](../operate/recovery.md#exceptions)",
+	"seqctl reopen":          "[Recovery: exceptions and rebuilds](../operate/recovery-exceptions.md#closed-sets-and-stale-data)",
 	"seqctl restore":         "[Recovery](../operate/recovery.md) and [Backups](../operate/backups.md)",
 	"seqctl set move":        "[Scaling](../operate/scaling.md#migrate-keys-between-sets)",
 	"seqctl user add":        "[`--env`](../use/languages.md#connect-to-a-cluster)",

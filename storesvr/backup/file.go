@@ -92,6 +92,8 @@ type Counter struct {
 	Key   terms.Key
 	// Most is the highest number that may have been issued for the key.
 	Most terms.Seq
+	// Reserved is true if the key had a reserved range from which it could still issue numbers.
+	Reserved bool
 }
 
 // Read verifies a whole backup and invokes the callback, which may be nil, for every key. The keys
@@ -200,7 +202,10 @@ func (r *reader) Record(k terms.Key, rec state.Record, gaps []state.Gap) error {
 	if !ok {
 		return fmt.Errorf("key %v belongs to no space", k)
 	}
-	r.failed = r.each(Counter{Space: sp, Key: k, Most: r.meta.MostIssuedIn(k.Space, rec)}, rec.Floor, gaps)
+	most := r.meta.MostIssuedIn(k.Space, rec)
+	// A margin that is still to be added shows that the key has not been used since the last restore.
+	reserved := rec.Bound > rec.Floor && most == rec.Bound
+	r.failed = r.each(Counter{Space: sp, Key: k, Most: most, Reserved: reserved}, rec.Floor, gaps)
 	return r.failed
 }
 

@@ -20,8 +20,9 @@ type counter struct {
 	// have been issued.
 	issued, most terms.Seq
 	gaps         []state.Gap
-	// openIn is the copy of this counter if the key may have issued more than that copy knows, and otherwise nil.
-	openIn *Copy
+	// open is true if the key may have issued more than its copy knows. reserved is true if it could still do so
+	// when the copy was made, without a write to the stores.
+	open, reserved bool
 }
 
 // cursor reads a copy's counters in key order.
@@ -62,13 +63,9 @@ func newCursor(ctx context.Context, c *Copy, share *Share, into []terms.Space) *
 				if scanOf[n.Space.ID] != i {
 					return nil
 				}
-				var openIn *Copy
-				if n.Most > issued {
-					openIn = c
-				}
 				if key, err := Locate(into, n); err != nil || key.Position() != n.Key.Position() {
 					share.Skipped = true
-				} else if !yield(counter{key: key, issued: issued, most: n.Most, gaps: gaps, openIn: openIn}) {
+				} else if !yield(counter{key: key, issued: issued, most: n.Most, gaps: gaps, open: n.Most > issued, reserved: n.Reserved}) {
 					return errStopped
 				}
 				return nil
@@ -117,4 +114,23 @@ func (c *cursor) mostAfterMissed() terms.Seq {
 		most = min(most+waived, terms.MaxSeq)
 	}
 	return c.withMissed(most)
+}
+
+// lastOutsideGaps returns the last number that is known to be issued, or 0.
+func (n *counter) lastOutsideGaps() terms.Seq {
+	return n.lastBefore(func(state.Gap) bool { return true })
+}
+
+// lastClaimed is lastOutsideGaps, but includes an advance, whose numbers may be in use elsewhere.
+func (n *counter) lastClaimed() terms.Seq {
+	return n.lastBefore(func(g state.Gap) bool { return g.Cause != state.CauseAdvance })
+}
+
+// lastBefore returns the counter without the gaps at its end that are ignored.
+func (n *counter) lastBefore(ignored func(state.Gap) bool) terms.Seq {
+	last := n.issued
+	for i := len(n.gaps) - 1; i >= 0 && n.gaps[i].To == last && ignored(n.gaps[i]); i-- {
+		last = n.gaps[i].From - 1
+	}
+	return last
 }

@@ -17,6 +17,8 @@ type Share struct {
 	Leads bool
 	// Excess is the most by which one of its reserved ranges exceeds that of the leading copy.
 	Excess terms.Seq
+	// Uncovered is true if it has issued a number, or was advanced to one, that the first copy could still issue.
+	Uncovered bool
 	// Skipped is true if some of its counters have no place in the spaces of the first copy.
 	Skipped bool
 }
@@ -190,7 +192,7 @@ func (m *merger) final(key terms.Key) (n counter, ok bool, err error) {
 		if !ok {
 			n = counter{key: key, most: m.Meta.Untouched}
 		}
-		return t.apply(n, ok)
+		return t.apply(n, ok, m.cursors)
 	}
 	return n, ok, nil
 }
@@ -217,9 +219,14 @@ func (m *merger) maximum(key terms.Key) (n counter, ok bool) {
 	if key == m.fence { // a status, to which no margin applies
 		return n, true
 	}
+	covered := cursors[0].Meta.UntouchedIn(key.Space)
+	if cursors[0].has(key) {
+		covered = cursors[0].at.most
+	}
 	for _, c := range cursors {
 		switch {
 		case c.has(key):
+			c.Uncovered = c.Uncovered || c.at.lastClaimed() > covered
 			n.most = max(n.most, c.mostAfterMissed())
 			c.Excess = max(c.Excess, c.at.most-min(c.at.most, leader.at.most))
 		case c.Untouched+c.Missed > n.most && c.owns(key):

@@ -20,7 +20,7 @@ func (p *Plan) reconcile() (err error) {
 	if p.Ownership, err = rebuild.Reconcile(p.Base.Meta, p.survivors); err != nil {
 		return fmt.Errorf("%s predates the end of a migration, so the other Sets must say who owns the keys, but %w: "+
 			"nothing was changed: repeat the command when they run, or use newer data; if another Set has lost data too, "+
-			`follow "Rebuild a cluster of several Sets" in docs/operate/recovery.md`, p.Base.Name, err)
+			`follow "Rebuild a cluster of several Sets" in docs/operate/recovery-exceptions.md`, p.Base.Name, err)
 	}
 	if p.Ownership != nil {
 		p.noteOwnership()

@@ -20,9 +20,32 @@ type Table struct {
 	Exported time.Time
 	// Rows visits each key once, in key order.
 	Rows func(visit func(key terms.Key, last terms.Seq) error) error
-	// Tally is the result of the latest merge or comparison.
-	Tally Tally
+	// Findings are the result of the latest merge or comparison.
+	Findings
 }
+
+// Findings say how a Table relates to the copies.
+type Findings struct {
+	Tally Tally
+	// Behind and Absent have the first few keys that the Tally counts as such.
+	Behind, Absent []Example
+	// DataAsOf is the time of the latest copy that has one of the table's restored keys.
+	DataAsOf time.Time
+	// Outdated is true if some keys count as behind because a copy is later than the table.
+	Outdated bool
+}
+
+// Example is a key with its last numbers. Reserved is the end of its reserved range in the copies, or 0.
+type Example struct {
+	Key                         terms.Key
+	InTable, InCopies, Reserved terms.Seq
+}
+
+const (
+	examplesMax = 3
+	// fileTimeTick is how far the kernel's time for a file can lag behind the clock.
+	fileTimeTick = 20 * time.Millisecond
+)
 
 // Tally counts how the keys of a Table relate to the copies. Gaps at the end of a counter are ignored,
 // because the application may have stored nothing in them.
@@ -67,8 +90,10 @@ type tableCursor struct {
 	*Table
 	restored func(terms.Key) bool
 	ahead    func(terms.Key, terms.Seq) error
-	// outdatedBy has the copies whose space has continued from a file since this one was exported.
-	outdatedBy map[*Copy]bool
+	// exempt has the copies in which the space has continued from a file.
+	exempt map[*Copy]bool
+	// hasOwnData is true if one of those is a data directory.
+	hasOwnData bool
 	// key and last are the current row. They are valid unless done is set.
 	key  terms.Key
 	last terms.Seq
@@ -79,10 +104,12 @@ type tableCursor struct {
 }
 
 func newTableCursor(t *Table, all []*Copy, restored func(terms.Key) bool) *tableCursor {
-	t.Tally = Tally{}
-	c := &tableCursor{Table: t, restored: restored, outdatedBy: map[*Copy]bool{}}
+	t.Findings = Findings{}
+	c := &tableCursor{Table: t, restored: restored, exempt: map[*Copy]bool{}}
 	for _, saved := range all {
-		c.outdatedBy[saved] = saved.becameExemptAfter(t.Space.Name, t.Exported)
+		if space, exists := spaceNamed(saved.Meta.Spaces(), t.Space.Name); exists && slices.Contains(saved.Meta.Recovery.Exempt, space.ID) {
+			c.exempt[saved], c.hasOwnData = true, c.hasOwnData || saved.Origin == OwnData
+		}
 	}
 	c.next, c.stop = iter.Pull2(func(yield func(terms.Key, terms.Seq) bool) {
 		c.err = t.Rows(func(key terms.Key, last terms.Seq) error {
@@ -95,13 +122,16 @@ func newTableCursor(t *Table, all []*Copy, restored func(terms.Key) bool) *table
 	return c
 }
 
-// becameExemptAfter reports whether the copy's space has continued from a file since the given time. That has ended
-// all reservations, so those in the copy are later still.
-func (c *Copy) becameExemptAfter(space string, at time.Time) bool {
-	saved, exists := spaceNamed(c.Meta.Spaces(), space)
-	later := func(ms int64) bool { return ms > at.UnixMilli() }
-	recovery := &c.Meta.Recovery
-	return exists && slices.Contains(recovery.Exempt, saved.ID) && slices.ContainsFunc(recovery.Restores, later)
+// mayBeUsedSince reports whether a copy suggests that its current key has issued numbers since the export.
+func (c *tableCursor) mayBeUsedSince(saved *cursor) bool {
+	later := saved.AsOf().Sub(c.Exported)
+	if !c.exempt[saved.Copy] {
+		return saved.at.reserved && later > clockSlack
+	}
+	// The space has continued from a file before, and this may be that file. Its last export precedes the next
+	// backup only by moments, so the clocks get no allowance. Without the node's own data, nothing shows
+	// which keys were used after that backup.
+	return later > fileTimeTick && (saved.at.reserved || !c.hasOwnData)
 }
 
 func (c *tableCursor) advance() error {
@@ -113,11 +143,11 @@ func (c *tableCursor) advance() error {
 
 // apply takes a key's counter in the copies, and returns its final one. If the copies have none, known is
 // false, and the counter has the value of an unused key as its most.
-func (c *tableCursor) apply(n counter, known bool) (_ counter, keep bool, err error) {
+func (c *tableCursor) apply(n counter, known bool, copies []*cursor) (_ counter, keep bool, err error) {
 	listed, restored := !c.done && c.key == n.key, c.restored(n.key)
 	switch {
 	case listed && restored:
-		c.Tally.addRow(c.last, &n, c.outdatedBy[n.openIn])
+		c.addRow(&n, copies)
 		if c.last > n.issued && c.ahead != nil {
 			err = c.ahead(n.key, c.last)
 		}
@@ -125,8 +155,9 @@ func (c *tableCursor) apply(n counter, known bool) (_ counter, keep bool, err er
 		n.issued = max(n.issued, c.last)
 	case listed:
 		c.Tally.Elsewhere++
-	case known && restored && (n.lastOutsideGaps() > 0 || n.openIn != nil):
+	case known && restored && (n.lastOutsideGaps() > 0 || n.open):
 		c.Tally.Absent++
+		c.Absent = withExample(c.Absent, &n, 0)
 	}
 	n.most = n.issued
 	if listed && err == nil {
@@ -135,28 +166,42 @@ func (c *tableCursor) apply(n counter, known bool) (_ counter, keep bool, err er
 	return n, known, err
 }
 
-// addRow counts a key of the table. usedSince is true if the key has reserved numbers after the table was exported.
-func (t *Tally) addRow(last terms.Seq, n *counter, usedSince bool) {
+// addRow counts the current row, whose key has the counter n in the copies.
+func (c *tableCursor) addRow(n *counter, copies []*cursor) {
+	usedSince := false
+	for _, saved := range copies {
+		if saved.has(n.key) {
+			usedSince = usedSince || c.mayBeUsedSince(saved)
+			if saved.AsOf().After(c.DataAsOf) {
+				c.DataAsOf = saved.AsOf()
+			}
+		}
+	}
+	t := &c.Tally
 	switch inCopies := n.lastOutsideGaps(); {
-	case last < inCopies, usedSince:
+	case c.last < inCopies, usedSince:
 		t.Behind++
-	case last == inCopies:
+		c.Outdated = c.Outdated || usedSince
+		c.Behind = withExample(c.Behind, n, c.last)
+	case c.last == inCopies:
 		t.Unchanged++
-	case inCopies == 0 && n.openIn == nil:
+	case inCopies == 0 && !n.open:
 		t.New++
 	default:
 		t.Ahead++
 	}
-	if last > n.most && last-n.most > t.Excess {
-		t.Excess, t.ExcessAt = last-n.most, last
+	if c.last > n.most && c.last-n.most > t.Excess {
+		t.Excess, t.ExcessAt = c.last-n.most, c.last
 	}
 }
 
-// lastOutsideGaps returns the last number that is known to be issued, or 0.
-func (n *counter) lastOutsideGaps() terms.Seq {
-	last := n.issued
-	for i := len(n.gaps) - 1; i >= 0 && n.gaps[i].To == last; i-- {
-		last = n.gaps[i].From - 1
+func withExample(examples []Example, n *counter, inTable terms.Seq) []Example {
+	if len(examples) == examplesMax {
+		return examples
 	}
-	return last
+	e := Example{Key: n.key, InTable: inTable, InCopies: n.lastOutsideGaps()}
+	if n.reserved {
+		e.Reserved = n.most
+	}
+	return append(examples, e)
 }

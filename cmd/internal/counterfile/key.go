@@ -33,6 +33,23 @@ var (
 	unescape = strings.NewReplacer(`\\`, `\`, `\t`, "\t", `\n`, "\n", `\r`, "\r", `\0`, "\x00", `\b`, "\b", `\f`, "\f", `\v`, "\v")
 )
 
+// TakesKeysLiterally reports whether the user has said that keys mean what they say, however odd they look.
+func (o Options) TakesKeysLiterally() bool {
+	return o.KeyFormat == textKeys || o.KeyFormat == escapedKeys
+}
+
+// LiteralFlag returns the flag to advise for a key that only looks odd. The flag applies to all keys, so it must
+// not turn off the decoding that a tab-separated file may need.
+func (r *Reader) LiteralFlag() string {
+	if r.delimiter == "\t" || r.isList() {
+		return "--key-format escaped for the output of mysql -B or COPY, and otherwise --key-format text"
+	}
+	return "--key-format text"
+}
+
+// keepsBlanks reports whether the file is from a tool that neither pads nor quotes its keys.
+func (r *Reader) keepsBlanks() bool { return r.options.KeyFormat == escapedKeys && r.delimiter == "\t" }
+
 // isPlain reports whether a key is all digits or starts with a lowercase letter. Such a key matches
 // neither reformatted nor artifact, which would take a fifth of the time to read a file.
 func isPlain(key string) bool {
@@ -59,6 +76,9 @@ func isDamage(r rune) bool {
 // altered. Importing it would advance the wrong counter, and leave the right one to restart at 1.
 func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 	key, format := c.text, r.options.KeyFormat
+	if r.keepsBlanks() {
+		key = c.written
+	}
 	plain := isPlain(key)
 	isReformatted := !plain && reformatted.MatchString(key)
 	switch {
@@ -66,16 +86,20 @@ func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 		return strings.TrimPrefix(key, "'"), nil
 	case exact, key == "" && c.quoted && r.keysOnly:
 		return key, nil
+	case key == "" && c.isPadded():
+		return "", fmt.Errorf("the key is empty, or is the blanks %+.60q: %s", c.written, r.blanksRemedy())
 	case key == "":
 		return "", errors.New("the key is empty")
 	case format == textKeys:
 		return key, nil
-	case !plain && artifact.MatchString(key):
-		return "", fmt.Errorf("key %.60q looks like a missing value or spreadsheet markup: correct it, or pass --key-format text", key)
-	case len(key) > 1 && key[0] == '\'' && key[len(key)-1] == '\'':
-		return "", fmt.Errorf("key %.60q is in SQL quotes: export it as CSV, or pass --key-format text if they belong to it", key)
+	case format == escapedKeys && key == `\N`:
+		return "", errors.New(`the key is \N, which stands for a missing value: correct the row, or remove it`)
 	case format == escapedKeys:
 		return unescape.Replace(key), nil
+	case !plain && artifact.MatchString(key):
+		return "", fmt.Errorf("key %.60q looks like a missing value or spreadsheet markup: correct it, or pass %s", key, r.LiteralFlag())
+	case len(key) > 1 && key[0] == '\'' && key[len(key)-1] == '\'':
+		return "", fmt.Errorf("key %.60q is in SQL quotes: export it as CSV, or if they belong to it, pass %s", key, r.LiteralFlag())
 	case isReformatted && format == integerKeys:
 		digits := strings.TrimPrefix(key, "-")
 		n, err := parseNumber(digits, r.options.DecimalMark, false)
@@ -84,11 +108,12 @@ func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 		}
 		return strings.TrimSuffix(key, digits) + strconv.FormatInt(n, 10), nil
 	case isReformatted:
-		return "", fmt.Errorf("key %.60q looks like a reformatted integer: pass --key-format integer to convert it, or --key-format text to keep it", key)
+		return "", fmt.Errorf("key %.60q looks like a reformatted integer: pass --key-format integer to convert it; "+
+			"to keep it, pass %s", key, r.LiteralFlag())
 	case (r.delimiter == "\t" || format == "" && r.isList()) && unescape.Replace(key) != key:
 		return "", fmt.Errorf("key %.60q may contain backslash escapes: pass --key-format escaped for mysql -B or COPY, or --key-format text", key)
 	case !r.lines.binary && strings.ContainsFunc(key, isDamage):
-		return "", fmt.Errorf("key %+.60q has an invisible or undecodable character: check --encoding, or pass --key-format text", key)
+		return "", fmt.Errorf("key %+.60q has an invisible or undecodable character: check --encoding, or pass %s", key, r.LiteralFlag())
 	case c.quoted && r.quotesUnusual && !r.explainsQuotes(key):
 		return "", fmt.Errorf("key %.60q is in quotes, unlike other keys: pass --no-quotes if they belong to it, or --key-format text", key)
 	}

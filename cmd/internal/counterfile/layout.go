@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -13,6 +14,9 @@ const maxColumns = 4096
 var (
 	delimiters     = []string{",", "\t", ";", "|"}
 	delimiterNames = map[string]string{",": "comma", "\t": "tab", ";": "semicolon", "|": "pipe"}
+
+	// bareHeader matches a line of column names as a database writes it, and captures the delimiter.
+	bareHeader = regexp.MustCompile(`^\x{feff}?\w+([,\t])\w+\r?\n$`)
 
 	errNoRows = errors.New("there are no data rows")
 )
@@ -29,13 +33,11 @@ func delimiterOf(choice string) string {
 
 // chooseDialect selects the delimiter under which the most lines look like valid rows.
 func (r *Reader) chooseDialect(head []line) error {
-	candidates := delimiters
-	if d := delimiterOf(r.options.Delimiter); d != "" {
+	candidates, ofHeader := delimiters, r.delimiterOfHeader(head)
+	if d := cmp.Or(delimiterOf(r.options.Delimiter), ofHeader); d != "" {
 		candidates = []string{d}
-	} else if len(head) > 0 && isExportHeader(head[0].text) {
-		candidates = []string{","}
 	}
-	r.aligned = slices.ContainsFunc(head, func(l line) bool { return ruleLine.MatchString(l.text) })
+	r.aligned = ofHeader == "" && slices.ContainsFunc(head, func(l line) bool { return ruleLine.MatchString(l.text) })
 	var tie error
 	best := -1
 	for _, delimiter := range candidates {
@@ -50,6 +52,22 @@ func (r *Reader) chooseDialect(head []line) error {
 		}
 	}
 	return tie
+}
+
+// delimiterOfHeader returns the delimiter of a first line that is clearly a header, and otherwise "". The rows
+// must then have no say, because keys can contain anything, even lines that look like another table.
+func (r *Reader) delimiterOfHeader(head []line) string {
+	if len(head) == 0 {
+		return ""
+	}
+	if isExportHeader(head[0].text) {
+		return ","
+	}
+	m := bareHeader.FindStringSubmatch(head[0].text)
+	if m == nil || !slices.ContainsFunc(dialect{delimiter: m[1]}.all(head[:1]), r.isHeader) {
+		return ""
+	}
+	return m[1]
 }
 
 func (r *Reader) isHeader(rec record) bool {

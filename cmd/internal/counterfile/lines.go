@@ -63,13 +63,29 @@ type lines struct {
 	binary  bool
 	count   int
 	err     error
+	// beganWithMark is true if the first line starts with a byte-order mark.
+	beganWithMark bool
 }
 
-func newLines(in io.Reader, binary bool) *lines {
+const bufferBytes = 64 << 10
+
+func newLines(in io.Reader, binary bool, split bufio.SplitFunc) *lines {
 	s := bufio.NewScanner(in)
-	s.Buffer(make([]byte, 64<<10), MaxRowBytes)
-	s.Split(splitLine)
+	s.Buffer(make([]byte, bufferBytes), MaxRowBytes)
+	s.Split(split)
 	return &lines{scanner: s, binary: binary}
+}
+
+// splitAtLineFeed keeps a lone carriage return within its line, because mysql --batch does not escape that
+// character. In input without line feeds, carriage returns still end the lines.
+func splitAtLineFeed(data []byte, atEOF bool) (int, []byte, error) {
+	if end := bytes.IndexByte(data, '\n') + 1; end > 0 {
+		return end, data[:end], nil
+	}
+	if !atEOF && len(data) < bufferBytes/2 {
+		return 0, nil, nil
+	}
+	return splitLine(data, atEOF)
 }
 
 func splitLine(data []byte, atEOF bool) (int, []byte, error) {
@@ -104,6 +120,9 @@ func (l *lines) next() (line, bool) {
 	if !l.binary && !utf8.Valid(l.scanner.Bytes()) {
 		l.err = fmt.Errorf("line %d is not valid UTF-8: pass --encoding, such as gbk, windows-1252, or binary for raw bytes", l.count)
 		return line{}, false
+	}
+	if l.count == 1 {
+		l.beganWithMark = bytes.HasPrefix(l.scanner.Bytes(), []byte(byteOrderMark))
 	}
 	return line{l.count, l.scanner.Text()}, true
 }

@@ -78,6 +78,9 @@ type Row struct {
 	// Warning is nil unless the exporting tool may have altered the key. Reader does not
 	// try to repair such a key.
 	Warning error
+	// Guess is nil unless the file leaves open which key it means, and Key is only the likelier reading. It
+	// names the key and the remedy.
+	Guess error
 }
 
 // Reader reads the rows of a file.
@@ -117,7 +120,11 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{options: o, encoding: encoding, lines: newLines(text, encoding == binaryEncoding), field: -1, value: -1}
+	split := splitLine
+	if o.KeyFormat == escapedKeys {
+		split = splitAtLineFeed
+	}
+	r := &Reader{options: o, encoding: encoding, lines: newLines(text, encoding == binaryEncoding, split), field: -1, value: -1}
 	r.options.ValueColumn, r.isNext = cmp.Or(o.NextColumn, o.ValueColumn), o.NextColumn != ""
 	r.dialect = dialect{"\n", !o.NoQuotes && o.KeyFormat != escapedKeys, o.KeysOnly}
 	for range o.SkipLines {
@@ -155,7 +162,7 @@ func (r *Reader) ListsSegments() bool {
 func (r *Reader) Each(visit func(Row) error) error {
 	empty, rows := errNoRows, 0
 	for rec, ok := r.next(r.lines); ok; rec, ok = r.next(r.lines) {
-		repeatsHeader := !r.options.KeysOnly && slices.Equal(rec.cells, r.header.cells)
+		repeatsHeader := !r.options.KeysOnly && slices.EqualFunc(rec.cells, r.header.cells, sameCell)
 		var row Row
 		var err error
 		switch {
@@ -201,7 +208,7 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 	}
 	key, field, value := rec.at(r.key), rec.at(r.field), rec.at(r.value)
 	exported := r.exported && !value.quoted
-	r.padded = r.padded || key.padded
+	r.padded = r.padded || (key.isPadded() && !r.keepsBlanks())
 	if key.text == "" && !r.options.KeysOnly {
 		column := slices.IndexFunc(r.header.cells, func(c cell) bool { return strings.EqualFold(c.text, fingerprintHeader) })
 		row.Fingerprint = rec.at(column).text
@@ -235,14 +242,17 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 		return row, nil
 	}
 	row.Identity = r.identityOf(rec)
+	if row.Fingerprint == "" {
+		row.Guess = r.guessIn(rec)
+	}
 	if row.Number, err = parseNumber(strings.TrimSpace(value.text), r.options.DecimalMark, r.options.RoundUp); err != nil {
 		if r.header.cells == nil && isPosition(key.text) && letter.MatchString(value.text) {
 			err = fmt.Errorf("%w: if the columns are swapped, pass --key-column %d", err, r.value+1)
 		}
 		return row, fmt.Errorf("key %.60q has %.40q, which %w", cmp.Or(row.Key, row.Fingerprint), value.text, err)
 	}
-	if r.sum > 0 && row.Number == r.sum && totalLabel.MatchString(row.Key) && r.options.KeyFormat != textKeys && !(exported && key.quoted) {
-		return row, fmt.Errorf("%q is the sum of the rows above: remove it, or pass --key-format text if it is a key", row.Key)
+	if r.sum > 0 && row.Number == r.sum && totalLabel.MatchString(row.Key) && !r.options.TakesKeysLiterally() && !(exported && key.quoted) {
+		return row, fmt.Errorf("%q is the sum of the rows above: remove it, or if it is a key, pass %s", row.Key, r.LiteralFlag())
 	}
 	if r.sum += row.Number; r.isNext {
 		row.Number = max(0, row.Number-1)
@@ -258,6 +268,9 @@ func (r *Reader) hasStrayCell(rec record) bool {
 	}
 	return false
 }
+
+// IsAligned reports whether the table is padded for display, which hides any spaces at the end of a key.
+func (r *Reader) IsAligned() bool { return r.aligned }
 
 // IsExport reports whether the table has the header that seqctl export writes.
 func (r *Reader) IsExport() bool { return r.exported }

@@ -22,7 +22,7 @@ func readAll(in io.Reader, o Options) (rows []Row, err error) {
 		if row.Err != nil {
 			return fmt.Errorf("line %d: %w", row.Line, row.Err)
 		}
-		row.Line, row.Bytes, row.Warning, row.Identity = 0, 0, nil, 0
+		row.Line, row.Bytes, row.Warning, row.Guess, row.Identity = 0, 0, nil, nil, 0
 		rows = append(rows, row)
 		return nil
 	})

@@ -7,15 +7,23 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 
 // encoding/csv cannot be used here: it turns CRLF inside a key into LF, does not
 // report which fields were quoted, and has no limit on the size of a record.
 
 type cell struct {
-	text           string
-	quoted, padded bool
+	text   string
+	quoted bool
+	// written is an unquoted cell before it was trimmed. It lacks only the line ending.
+	written string
 }
+
+func (c cell) isPadded() bool { return !c.quoted && c.written != c.text }
+
+func sameCell(a, b cell) bool { return a.text == b.text && a.quoted == b.quoted }
 
 type record struct {
 	line
@@ -66,12 +74,18 @@ type dialect struct {
 }
 
 func (d dialect) next(l *lines) (record, bool) {
+	var returns string // the lone carriage returns that were just skipped as blank lines
 	for {
 		ln, ok := l.next()
 		if !ok {
 			return record{}, false
 		}
-		ln.text = strings.TrimPrefix(ln.text, byteOrderMark) // concatenated files have several byte-order marks
+		var mark string
+		if rest, marked := strings.CutPrefix(ln.text, byteOrderMark); marked { // concatenated files have several
+			if ln.text = rest; ln.number > 1 && !l.beganWithMark {
+				mark = byteOrderMark
+			}
+		}
 		if d.delimiter != "\n" && mayBeDecoration(ln.text) {
 			if ruleLine.MatchString(ln.text) || frameLine.MatchString(ln.text) {
 				continue
@@ -81,7 +95,16 @@ func (d dialect) next(l *lines) (record, bool) {
 			}
 		}
 		if r := d.split(ln, l); r.err != nil || r.width() > 0 || d.keysOnly && r.at(0).quoted {
+			if !strings.HasSuffix(ln.text, "\n") {
+				returns = "" // They are this file's line endings.
+			}
+			if r.err == nil { // What was skipped may be the start of a key.
+				r.cells[0].written = returns + mark + r.cells[0].written
+			}
 			return r, l.err == nil
+		}
+		if returns += mark + ln.text; !strings.HasSuffix(returns, "\r") || len(returns) > rediskey.MaxBytes {
+			returns = ""
 		}
 	}
 }
@@ -112,8 +135,10 @@ func (d dialect) split(first line, l *lines) record {
 		inside, quoted := strings.CutPrefix(strings.TrimLeftFunc(rest, d.isPadding), `"`)
 		if !quoted || !d.quotes {
 			text, rest, more = strings.Cut(rest, d.delimiter)
-			trimmed := strings.TrimSpace(text)
-			r.cells = append(r.cells, cell{text: trimmed, padded: trimmed != strings.TrimRight(text, "\r\n")})
+			if !more {
+				text = strings.TrimSuffix(strings.TrimSuffix(text, "\n"), "\r")
+			}
+			r.cells = append(r.cells, cell{text: strings.TrimSpace(text), written: text})
 			continue
 		}
 		var content strings.Builder

@@ -22,9 +22,10 @@ type file struct {
 	space, path string
 	in          *os.File
 	// size is that at which the end of the file was checked.
-	size   int64
-	sorted spool.Spool
-	table  copies.Table
+	size    int64
+	options counterfile.Options
+	sorted  spool.Spool
+	table   copies.Table
 }
 
 // openFile refuses a file whose end cannot be trusted. The end of a pipe may be that of a failed export.
@@ -74,10 +75,10 @@ func (f *file) read(ctx context.Context, out io.Writer, o counterfile.Options, s
 	if err != nil {
 		return err
 	}
-	f.sorted.Dir = scratch
+	f.options, f.sorted.Dir = o, scratch
 	reading := newProgress(ctx, out, f.path+": read")
 	if err := r.Each(func(row counterfile.Row) error {
-		key, err := keyOf(&f.table.Space, &row, o.KeyFormat)
+		key, err := f.keyOf(r, &row)
 		if err != nil {
 			return fmt.Errorf("line %d: %w", row.Line, err)
 		}
@@ -94,6 +95,10 @@ func (f *file) read(ctx context.Context, out io.Writer, o counterfile.Options, s
 		return errors.Join(errors.New("it has changed while it was read: wait for the export to finish"), err)
 	}
 	fmt.Fprintf(out, "read %d rows of %s: %s\n", f.sorted.Count, f.path, r.Describe())
+	if r.IsAligned() && f.table.Space.Kind == terms.KindName {
+		fmt.Fprintf(out, "warning: %s is an aligned table, which hides spaces at the end of a name: "+
+			"if a name can end with one, use the manual's export\n", f.path)
+	}
 	f.table.Rows = func(visit func(terms.Key, terms.Seq) error) error {
 		comparing := newProgress(ctx, out, f.path+": compared")
 		return f.sorted.EachCounter(func(row spool.Row) error {
@@ -107,9 +112,10 @@ func (f *file) read(ctx context.Context, out io.Writer, o counterfile.Options, s
 	return nil
 }
 
-// keyOf maps a row to a key as seqctl import does with --space.
-func keyOf(space *terms.Space, row *counterfile.Row, keyFormat string) (terms.Key, error) {
-	switch {
+// keyOf maps a row to a key as seqctl import does with --space. It refuses to guess a name, because the right
+// name would restart at 1.
+func (f *file) keyOf(r *counterfile.Reader, row *counterfile.Row) (terms.Key, error) {
+	switch space := &f.table.Space; {
 	case row.Err != nil:
 		return terms.Key{}, row.Err
 	case row.Fingerprint != "":
@@ -118,19 +124,22 @@ func keyOf(space *terms.Space, row *counterfile.Row, keyFormat string) (terms.Ke
 			err = fmt.Errorf("the fingerprint is valid only in a space of names called %.64q", of)
 		}
 		return space.KeyOfHash(hash), err
-	case strings.EqualFold(row.LikeFingerprintOf, space.Name) && keyFormat != "text":
+	case strings.EqualFold(row.LikeFingerprintOf, space.Name) && !f.options.TakesKeysLiterally():
 		return terms.Key{}, fmt.Errorf(`key %.100q looks like a fingerprint from seqctl export: give its column the `+
-			`header "fingerprint", or pass --key-format text if it is a name`, row.Key)
+			`header "fingerprint", or if it is a name, pass %s`, row.Key, r.LiteralFlag())
 	case space.Kind == terms.KindUID && row.IsField:
 		return terms.Key{}, fmt.Errorf("space %s has uids, which have no fields", space.Name)
 	case space.Kind == terms.KindUID:
 		return space.Parse(row.Key)
+	case row.Guess != nil:
+		return terms.Key{}, row.Guess
 	case row.IsField:
 		c, err := rediskey.Database{Names: space}.Field([]byte(row.Key), []byte(row.Field))
 		return c.Key, err
+	default:
+		c, err := rediskey.Database{Names: space}.Key([]byte(row.Key))
+		return c.Key, err
 	}
-	c, err := rediskey.Database{Names: space}.Key([]byte(row.Key))
-	return c.Key, err
 }
 
 const (

@@ -6,7 +6,6 @@
 package fromtable
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -26,7 +25,8 @@ import (
 const Help = `With --counters SPACE=FILE, that space gets no margin. The file has each key's last stored
 number, as for seqctl import, whose flags for the format apply too. Each key continues
 right after the greater of that number and the backup's, and a new key starts at 1.
-Higher numbers are issued again, so stop all writers before you export the file.`
+Higher numbers are issued again, so stop all writers and the lost Set's nodes before you
+export the file. Pass --key-format text for CSV, or escaped for the output of mysql -B.`
 
 // Files holds the flags, and then the contents of the files.
 type Files struct {
@@ -46,7 +46,7 @@ func (f *Files) Declare(fs *pflag.FlagSet) {
 		"with --counters: go on although exactly `N` keys are absent from the files, or behind the backup")
 	f.options.DeclareKeyFlags(&f.formatFlags)
 	f.options.DeclareNumberFlags(&f.formatFlags)
-	f.formatFlags.VisitAll(func(flag *pflag.Flag) { flag.Hidden = true })
+	f.formatFlags.VisitAll(func(flag *pflag.Flag) { flag.Hidden = flag.Name != "key-format" })
 	fs.AddFlagSet(&f.formatFlags)
 }
 
@@ -154,50 +154,6 @@ func (f *Files) Tables() (tables []*copies.Table) {
 		tables = append(tables, &file.table)
 	}
 	return tables
-}
-
-// Check prints the tallies of the tables, and refuses the likely slips. The other spaces get the given margin,
-// to which the restore adds the carried margins of earlier restores.
-func (f *Files) Check(out io.Writer, margin, carried terms.Seq) error {
-	var doubtful uint64
-	var problems []string
-	var tooHigh error
-	for _, file := range f.files {
-		t := file.table.Tally
-		fmt.Fprintf(out, "space %s continues from %s, without a margin: %d keys are new, %d ahead of the backup, "+
-			"%d unchanged, %d behind, and %d absent from the file\n", file.space, file.path, t.New, t.Ahead, t.Unchanged, t.Behind, t.Absent)
-		if t.Elsewhere > 0 {
-			fmt.Fprintf(out, "  skipping %d rows of keys that other Sets serve\n", t.Elsewhere)
-		}
-		// A later restore of the same backup relies on this one having stayed within its margin.
-		if t.Excess > margin+carried {
-			tooHigh = cmp.Or(tooHigh, fmt.Errorf("%s has the number %d, which is further above the backup than any key "+
-				"is assumed to have grown: check that the column has sequence numbers, and not IDs or times; "+
-				"if it does, pass --margin %d", file.path, t.ExcessAt, t.Excess-carried))
-		}
-		if t.Absent > 0 {
-			problems = append(problems, fmt.Sprintf("%s lacks %d keys that have issued numbers, so it may be truncated, "+
-				"filtered or from another space; they may also be the keys of ID generators, which repeat IDs "+
-				"without a margin", file.path, t.Absent))
-		}
-		if t.Behind > 0 {
-			problems = append(problems, fmt.Sprintf("%s is behind the backup for %d keys, so it may be an old export, "+
-				"or one from a lagging replica", file.path, t.Behind))
-		}
-		doubtful += t.Absent + t.Behind
-	}
-	if tooHigh != nil {
-		return unchanged(tooHigh)
-	}
-	if doubtful > 0 && f.accept != doubtful {
-		return fmt.Errorf("%s: nothing was changed: export the counters again; if those keys only took numbers that "+
-			"were never stored, pass --accept %d, and they continue from the backup", strings.Join(problems, "; "), doubtful)
-	}
-	if len(f.files) > 0 {
-		fmt.Fprintln(out, "assuming that all writers were stopped before the export: every number above both the file "+
-			"and the backup is issued again")
-	}
-	return nil
 }
 
 // Exception returns the clause that a description of the margin needs, or "" without files.

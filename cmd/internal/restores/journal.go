@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
@@ -110,4 +111,14 @@ func (e Entry) follows(f backup.Summary) bool {
 		return false
 	}
 	return e.TimeMS >= f.Made.Add(-maxClockSkew).UnixMilli()
+}
+
+// Latest returns the time of a cluster's last recorded restore, or the zero time.
+func (j *Journal) Latest(cluster string) (latest time.Time) {
+	for _, e := range j.entries {
+		if at := time.UnixMilli(e.TimeMS); e.Cluster == cluster && at.After(latest) {
+			latest = at
+		}
+	}
+	return latest
 }

@@ -53,8 +53,8 @@ func (im *importing) checkNotFingerprint(row counterfile.Row) error {
 	const remedy = `give its column the header "fingerprint"`
 	// Exports up to 0.7.0 did not quote names such as MD5@groups.
 	isExportedName := im.table.IsExport() && !slices.ContainsFunc(im.known, isKnown)
-	if im.file.KeyFormat != "text" && !isExportedName {
-		return fmt.Errorf("%s: %s, or pass --key-format text if it is a name", problem, remedy)
+	if !im.file.TakesKeysLiterally() && !isExportedName {
+		return fmt.Errorf("%s: %s, or if it is a name, pass %s", problem, remedy, im.table.LiteralFlag())
 	}
 	if !im.warnedOfFingerprint {
 		im.warnedOfFingerprint = true

@@ -40,7 +40,10 @@ type importing struct {
 	firstRejection      error
 	warnedOfPadding     bool
 	warnedOfFingerprint bool
-	spool               spool.Spool
+	// guessed counts the names that the file leaves in doubt, and firstGuess explains the first of them.
+	guessed    uint64
+	firstGuess error
+	spool      spool.Spool
 	// known holds the cluster's spaces, and spaces a summary for each that has input.
 	known  []terms.Space
 	spaces map[string]*spaceSummary
@@ -226,7 +229,7 @@ func (im *importing) add(row counterfile.Row) error {
 		err = im.checkNotFingerprint(row)
 	}
 	if err == nil && im.expectsUIDs() && !im.segments {
-		err = im.keys.checkUID(row, key)
+		err = im.keys.checkUID(row, key, im.table.LiteralFlag())
 	}
 	if err != nil {
 		im.reject(row, err)
@@ -253,6 +256,11 @@ func (im *importing) add(row counterfile.Row) error {
 		}
 		s = &spaceSummary{space: im.known[i], largest: row}
 		im.spaces[key.Space()] = s
+	}
+	if row.Guess != nil && s.space.Kind == terms.KindName {
+		if im.guessed++; im.guessed == 1 {
+			im.firstGuess = fmt.Errorf("line %d: %w", row.Line, row.Guess)
+		}
 	}
 	if s.count++; s.count <= sampleRows {
 		s.samples = append(s.samples, row)
@@ -286,7 +294,7 @@ func segmentRow(row counterfile.Row) counterfile.Row {
 
 // expectsUIDs reports whether the header promises uids, and the user has not said otherwise.
 func (im *importing) expectsUIDs() bool {
-	return im.table != nil && im.table.HasUIDs() && im.file.KeyFormat != "text"
+	return im.table != nil && im.table.HasUIDs() && !im.file.TakesKeysLiterally()
 }
 
 func (im *importing) reject(row counterfile.Row, why error) {
@@ -318,8 +326,11 @@ func (im *importing) describe(source string) {
 			warn(im.App, "%d nearly exhausts key %s", s.largest.Number, rowName(s.largest))
 		}
 	}
+	if im.guessed > 0 {
+		warn(im.App, "%d keys may be imported under another name; for example, %v", im.guessed, im.firstGuess)
+	}
 	if len(im.spaces) > 1 && !im.fromRedis() && im.file.KeyFormat == "" {
-		warn(im.App, "the keys are partly uids and partly names: pass --space if they are all of one kind, or --key-format text if not")
+		warn(im.App, "the keys are partly uids and partly names: pass --space if they are all of one kind, and otherwise %s", im.table.LiteralFlag())
 	}
 }
 

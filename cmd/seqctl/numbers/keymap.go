@@ -137,16 +137,17 @@ func (m *keyMap) key(row counterfile.Row) (client.Key, terms.Key, error) {
 }
 
 // checkUID rejects a key from a column of uids that would be imported as a name.
-func (m *keyMap) checkUID(row counterfile.Row, key client.Key) error {
+func (m *keyMap) checkUID(row counterfile.Row, key client.Key, literalFlag string) error {
 	uids := m.target.UIDs
 	switch {
 	case m.spaceGiven || uids == nil || key.Space() == uids.Name:
 		return nil
 	case m.isPaddedUID(row, key):
-		return fmt.Errorf("key %s has leading zeros: pass --space %s if it is a uid, or --key-format text if it is a name", rowName(row), uids.Name)
+		return fmt.Errorf("key %s has leading zeros: pass --space %s if it is a uid; if it is a name, pass %s",
+			rowName(row), uids.Name, literalFlag)
 	}
-	return fmt.Errorf("key %s is in a column of uids, but is not an integer from 0 to %d: correct it, or pass --space %s if the keys are names, or --key-format text if only some are",
-		rowName(row), uids.MaxUID, key.Space())
+	return fmt.Errorf("key %s is in a column of uids, but is not an integer from 0 to %d: correct it, or pass --space %s if the keys are names; if only some are, pass %s",
+		rowName(row), uids.MaxUID, key.Space(), literalFlag)
 }
 
 // servedElsewhere detects a key that is being imported into a space where Redis clients will not

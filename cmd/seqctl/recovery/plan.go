@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
@@ -59,6 +60,7 @@ func (r *restoring) makePlan(ctx context.Context, survey *copies.Survey, table *
 			fmt.Fprintf(r.Err, "Set %s is open and ahead of these backups, so it stays as it is\n", name)
 		}
 	}
+	r.announceChanges(q.Sets)
 	// The age of a backup that concerns only spared Sets must not enlarge the margin.
 	sparesSome := len(spared) > 0
 	for _, c := range r.plan.Load {
@@ -73,6 +75,27 @@ func (r *restoring) makePlan(ctx context.Context, survey *copies.Survey, table *
 		r.add(r.plan.Base)
 	}
 	return nil
+}
+
+// announceChanges names every Set that the restore changes, however many there are.
+func (r *restoring) announceChanges(targets []copies.TargetSet) {
+	var closed, open []string
+	for _, s := range targets {
+		loads := func(c *copies.Copy) bool { return s.Ranges.Overlaps(c.Ranges()) }
+		if s.Closed {
+			closed = append(closed, s.Name)
+		} else if !r.spared[s.Name] && slices.ContainsFunc(r.plan.Load, loads) {
+			open = append(open, s.Name)
+		}
+	}
+	slices.Sort(closed)
+	slices.Sort(open)
+	if len(closed) > 0 {
+		fmt.Fprintf(r.Err, "Sets that are restored and then opened: %s\n", strings.Join(closed, ", "))
+	}
+	if len(open) > 0 {
+		fmt.Fprintf(r.Err, "open Sets whose keys in these backups jump by the margin: %s\n", strings.Join(open, ", "))
+	}
 }
 
 // spares asks the plan whether a Set stays as it is. The restore of one Set then causes no gaps in the others.

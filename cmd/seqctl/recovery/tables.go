@@ -78,7 +78,8 @@ func (r *restoring) compareTables(ctx context.Context, routes *client.Table) err
 		r.Counters[t.Space.Name] = t.Tally
 		r.tableRows += t.Tally.New + t.Tally.Ahead
 	}
-	return r.counters.Check(r.Err, terms.Seq(r.assumed.Margin), terms.Seq(r.carried))
+	restoredAt := r.journal.Latest(settings.Genesis.Cluster)
+	return r.counters.Check(r.Err, terms.Seq(r.assumed.Margin), terms.Seq(r.carried), restoredAt)
 }
 
 // isRestored returns a function that reports whether the restore changes a key of a table.

@@ -80,7 +80,7 @@ func TestClusterIsRestoredFromTheBucketAlone(t *testing.T) {
 	c.fails("seqctl verify s3://backups/other", "it has no backup")
 	c.fails("AWS_SECRET_ACCESS_KEY=wrong seqctl verify s3://backups/chat", "signature")
 
-	page, err := os.ReadFile("../../../docs/operate/recovery.md")
+	page, err := os.ReadFile("../../../docs/operate/recovery-exceptions.md")
 	c.must(err)
 	_, runbook, _ := strings.Cut(string(page), "### The nodes have already restarted empty")
 	runbook = regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(runbook)[1]

@@ -4,14 +4,18 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/internal/testkit/oddnames"
 	"github.com/seqsvr/seqsvr/internal/testkit/testdb"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 const tableHeading = "Continue from the message table"
@@ -159,22 +163,49 @@ func TestChatContinuesFromItsMessageTableAfterAllStoresAreLost(t *testing.T) {
 	})
 }
 
-func TestManualExportsTheLastNumbersFromEachDatabase(t *testing.T) {
+func TestEveryNameSurvivesTheManualsExportFromEachDatabase(t *testing.T) {
 	testenv.NeedPrograms(t, "sqlite3", "mariadb")
 	isolated(t, func(n *network) {
 		n.startOldDatabases()
-		n.serve("--spaces uid:uid,chat:name:exact")
-		const table = `CREATE TABLE messages (conversation VARCHAR(99), seq BIGINT, last_seq BIGINT);
-			INSERT INTO messages VALUES ('007', 1, 1), ('007', 2, 40), ('群 "a,b"', 0, 6), (BACKSLASH, 3, 3);`
-		n.run(`psql postgres -c 'CREATE DATABASE chat'; mariadb -e 'CREATE DATABASE chat CHARACTER SET binary'`)
-		for database, c := range map[string]struct{ shell, backslash, keyFormat string }{
-			"PostgreSQL": {"psql -v ON_ERROR_STOP=1 chat", `'a\b'`, "text"},
-			"MySQL":      {"mariadb chat", `'a\\b'`, "escaped"},
-			"SQLite":     {"sqlite3 chat.db", `'a\b'`, "text"},
+		n.run(`psql postgres -c 'CREATE DATABASE chat'; mariadb -e 'CREATE DATABASE chat'`)
+		node := n.serve("--spaces uid:uid,chat:name:exact --lease-ttl 5s")
+		n.eventually(ctlAt(1) + fmt.Sprintf(`status -o json | grep '"cluster_version":%d'`, state.MaxVersion))
+		n.run("mkdir backups;" + ctlAt(1) + "backup backups/empty.seqbackup")
+		for seed, c := range []struct{ database, shell, column, literal, keyFormat string }{
+			{"PostgreSQL", "psql -q -v ON_ERROR_STOP=1 chat", `TEXT COLLATE "C"`, `convert_from('\x%x', 'UTF8')`, "text"},
+			{"MySQL", "mariadb chat", "VARBINARY(255)", "x'%x'", "escaped"},
+			{"SQLite", "sqlite3 -bail chat.db", "TEXT", "CAST(x'%x' AS TEXT)", "text"},
 		} {
-			n.run(c.shell + " <<'END'\n" + strings.Replace(table, "BACKSLASH", c.backslash, 1) + "\nEND\n" + n.exportLine(database))
-			n.run(ctlAt(1)+"--space chat import last.csv --dry-run --key-format "+c.keyFormat,
-				"3 for space chat", `"007" = 40`, `"a\\b" = 3`, `"群 \"a,b\"" = 6`)
+			names := slices.Concat(oddnames.Parts, oddnames.Random(testenv.Rand(uint64(seed), 1), 2000))
+			names = slices.Compact(slices.Sorted(slices.Values(names)))
+			if c.database == "PostgreSQL" { // It cannot store a zero byte in text.
+				names = slices.DeleteFunc(names, func(name string) bool { return strings.Contains(name, "\x00") })
+			}
+			var rows []string
+			var keys []client.Key
+			for i, name := range names {
+				literal := fmt.Sprintf(c.literal, name)
+				rows, keys = append(rows, fmt.Sprintf("(%s, 0), (%[1]s, %d)", literal, i+1)), append(keys, client.Name("chat", name))
+			}
+			table := fmt.Sprintf("CREATE TABLE messages (conversation %s, last_seq BIGINT);\nINSERT INTO messages VALUES %s;\n",
+				c.column, strings.Join(rows, ",\n"))
+			n.must(os.WriteFile(filepath.Join(n.dir, "table.sql"), []byte(table), 0o600))
+			n.run(c.shell + " < table.sql")
+
+			node.kill()
+			n.run("rm -rf 10.0.0.1/lib/* 10.0.0.1/shm/*")
+			n.run("export LC_ALL=C\n" + n.exportLine(c.database))
+			n.run(recoverLine(node, "--backup backups --counters chat=last.csv --key-format "+c.keyFormat),
+				fmt.Sprintf(" %d keys are new", len(names)))
+			node = n.start(node.line)
+			awaitReady(node)
+			n.run(ctlAt(1)+"--space chat import last.csv --yes --key-format "+c.keyFormat, fmt.Sprintf("0 raised, %d unchanged", len(names)))
+			numbers := n.dial("10.0.0.1:7100")
+			for i, key := range keys {
+				if last, err := numbers.Current(t.Context(), key); err != nil || last != int64(i+1) {
+					t.Fatalf("%s: %+q is at %d, want %d: %v", c.database, names[i], last, i+1, err)
+				}
+			}
 		}
 	})
 }
