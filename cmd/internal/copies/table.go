@@ -157,7 +157,7 @@ func (c *tableCursor) apply(n counter, known bool, copies []*cursor) (_ counter,
 		c.Tally.Elsewhere++
 	case known && restored && (n.lastOutsideGaps() > 0 || n.open):
 		c.Tally.Absent++
-		c.Absent = withExample(c.Absent, &n, 0)
+		c.Absent = withExample(c.Absent, &n, 0, copies)
 	}
 	n.most = n.issued
 	if listed && err == nil {
@@ -182,7 +182,7 @@ func (c *tableCursor) addRow(n *counter, copies []*cursor) {
 	case c.last < inCopies, usedSince:
 		t.Behind++
 		c.Outdated = c.Outdated || usedSince
-		c.Behind = withExample(c.Behind, n, c.last)
+		c.Behind = withExample(c.Behind, n, c.last, copies)
 	case c.last == inCopies:
 		t.Unchanged++
 	case inCopies == 0 && !n.open:
@@ -195,13 +195,15 @@ func (c *tableCursor) addRow(n *counter, copies []*cursor) {
 	}
 }
 
-func withExample(examples []Example, n *counter, inTable terms.Seq) []Example {
+func withExample(examples []Example, n *counter, inTable terms.Seq, copies []*cursor) []Example {
 	if len(examples) == examplesMax {
 		return examples
 	}
 	e := Example{Key: n.key, InTable: inTable, InCopies: n.lastOutsideGaps()}
-	if n.reserved {
-		e.Reserved = n.most
+	for _, saved := range copies { // n.most may include margins.
+		if saved.has(n.key) && saved.at.reserved && saved.at.most > n.issued {
+			e.Reserved = max(e.Reserved, saved.at.most)
+		}
 	}
 	return append(examples, e)
 }
