@@ -9,6 +9,8 @@ import (
 // mysqlEscaped matches a key whose backslashes could all have been written by mysql --batch.
 var mysqlEscaped = regexp.MustCompile(`^[^\\]*(\\[\\tn0][^\\]*)+$`)
 
+const csvRemedy = "for CSV, pass --key-format text instead of escaped"
+
 // guessIn returns Row.Guess.
 func (r *Reader) guessIn(rec record) error {
 	err := r.guessAt(rec.at(r.key))
@@ -36,7 +38,7 @@ func (r *Reader) guessAt(c cell) error {
 	case r.delimiter == "\t" && c.quoted && r.quotesUnusual:
 		return fmt.Errorf("key %.140q is in quotes, which may belong to it: %s", c.text, ifFromMySQL)
 	case format == escapedKeys && r.delimiter == "," && strings.HasPrefix(c.text, `"`):
-		return fmt.Errorf("key %#.140q would keep its quotes: for CSV, pass --key-format text instead of escaped", c.text)
+		return fmt.Errorf("key %#.140q would keep its quotes: %s", c.text, csvRemedy)
 	}
 	return nil
 }

@@ -95,3 +95,11 @@ func TestGuessNamesTheKeyAndTheRemedy(t *testing.T) {
 		}
 	}
 }
+
+// PostgreSQL's FORCE_QUOTE quotes the numbers too, so the row fails before its key is in doubt.
+func TestQuotedCSVWithMySQLsKeyFormatNamesTheRightOne(t *testing.T) {
+	_, err := readNames("conversation,last_seq\n\"a\",\"2\"\n", escapedKeys)
+	if !strings.Contains(fmt.Sprint(err), "pass --key-format text") {
+		t.Error(err)
+	}
+}

@@ -249,6 +249,9 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 		if r.header.cells == nil && isPosition(key.text) && letter.MatchString(value.text) {
 			err = fmt.Errorf("%w: if the columns are swapped, pass --key-column %d", err, r.value+1)
 		}
+		if r.options.KeyFormat == escapedKeys && strings.HasPrefix(value.text, `"`) {
+			err = fmt.Errorf("%w: %s", err, csvRemedy)
+		}
 		return row, fmt.Errorf("key %.60q has %.40q, which %w", cmp.Or(row.Key, row.Fingerprint), value.text, err)
 	}
 	if r.sum > 0 && row.Number == r.sum && totalLabel.MatchString(row.Key) && !r.options.TakesKeysLiterally() && !(exported && key.quoted) {
