@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -426,6 +427,24 @@ func TestLogGoesOnUnfencedIfTheWALCannotBeCreated(t *testing.T) {
 	must(t, r.EnableWAL(noFence))
 	appendEntries(t, r, 1, 1)
 	expectEntries(t, r, dir, indexRange{1, 3})
+}
+
+func TestWALIsNotReplacedAfterAFailedWrite(t *testing.T) {
+	r, failed := logOf(t, t.TempDir(), 1), errors.New("the disk is full")
+	t.Cleanup(func() { r.Close() })
+	r.openWAL = func(string, wal.Cursor) (*wal.File, error) { return nil, failed }
+	var versions [2][]byte
+	for i := range versions {
+		err := r.EnableWAL(noFence)
+		if !errors.Is(err, failed) {
+			t.Fatal(err)
+		}
+		versions[i], err = os.ReadFile(walPath(r.path))
+		must(t, err)
+	}
+	if !bytes.Equal(versions[0], versions[1]) {
+		t.Error("the second attempt has replaced a file that raft.db may name")
+	}
 }
 
 func TestOnlyTheToolsAcceptDamageInAnUnusedSector(t *testing.T) {

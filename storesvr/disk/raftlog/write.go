@@ -22,6 +22,10 @@ func (r *Log) EnableWAL(fence func() error) error {
 	if _, drained := r.cursors(); drained != (wal.Cursor{}) {
 		return fence()
 	}
+	// A write that has failed may still have named the file in raft.db.
+	if err := r.broken.Err(); err != nil {
+		return err
+	}
 	// The file is created before the head names it, and replaces a stray one while that is still allowed.
 	start, err := wal.Create(walPath(r.path))
 	if err != nil {
