@@ -90,7 +90,7 @@ func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
 }
 
 // admit waits for an admission slot. A fan-out takes an ordinary slot even if it joins a batch, because nothing
-// else limits how many numbers the fan-outs hold in one conversation.
+// else limits how many numbers the fan-outs hold in one conversation. A call loses its slot if its batch hangs.
 func (d *delivery) admit(ctx context.Context) (leave func(), err error) {
 	kind, slots := admissionSemaphore, d.appendsMax()
 	if d.shares && !d.inFanOut {

@@ -27,7 +27,7 @@ const (
 	// More would only make the batches smaller, which costs the database's CPU.
 	batchesAtOnce = 2
 	// A batch counts as hung after a tenth of the grace period, which exceeds a normal write, but no
-	// sooner than batchStallMin. See writeBatch.stall.
+	// sooner than batchStallMin.
 	batchStallMin = 100 * time.Millisecond
 	// batchParts is the number of parts into which a failed batch is split. If each member went alone at
 	// once, a few bad rows would turn most batches into single transactions.
@@ -50,13 +50,13 @@ type member struct {
 	err  error
 }
 
-// writeBatch writes the rows of several calls. Its goroutine ends when all its members are done.
+// writeBatch writes the rows of several calls. Its goroutines end when all its members are done.
 type writeBatch struct {
 	// log is the first member's. The others have the same pool and table.
 	log *Log
 	// cancel ends the batch's context when no call waits for it any more.
 	cancel context.CancelFunc
-	// repeatUntil is when the batch stops repeating failed transactions. Only the batch's goroutine uses it.
+	// repeatUntil is when the batch stops repeating failed transactions. Only the run that has the members uses it.
 	repeatUntil time.Time
 
 	// The remaining fields are guarded by openBatches.Mutex.
@@ -73,8 +73,8 @@ type batchKey struct {
 	table string
 }
 
-// openBatches has the batch that the next append to each table joins. Such a batch is not sealed,
-// cancelled or stalled. All Logs of a process that use the same pool and table share their batches.
+// openBatches has the batch that the next append to each table joins. Such a batch is neither sealed
+// nor cancelled. All Logs of a process that use the same pool and table share their batches.
 var openBatches = struct {
 	sync.Mutex
 	byKey map[batchKey]*writeBatch
@@ -131,10 +131,13 @@ func (b *writeBatch) leave(m *member) {
 	}
 }
 
-// seal fixes the batch's members, and returns them.
+// seal fixes the batch's members. It returns them only to its first caller, so that only one run writes them.
 func (b *writeBatch) seal() []*member {
 	openBatches.Lock()
 	defer openBatches.Unlock()
+	if b.sealed {
+		return nil
+	}
 	b.sealed = true
 	b.stopAccepting()
 	// While the batch searches for a bad row, the numbers of the others become overdue. If many rows are bad, or each
@@ -164,21 +167,26 @@ func (b *writeBatch) run(ctx context.Context) {
 		return
 	}
 	defer leavePool()
-	defer time.AfterFunc(max(l.cfg.Grace/10, batchStallMin), func() { b.stall(leaveTurn) }).Stop()
-	b.write(ctx, sync.OnceValue(b.seal))
-}
 
-// stall lets other appends pass a batch that may hang, whether at its beginning or at its commit. They no
-// longer join it, and get its turn and its members' admission slots. It keeps only its share of the pool.
-func (b *writeBatch) stall(leaveTurn func()) {
-	openBatches.Lock()
-	b.stopAccepting()
-	members := slices.Clone(b.members)
-	openBatches.Unlock()
-	leaveTurn()
-	for _, m := range members {
-		m.leaveAdmission()
-	}
+	// A connection that hangs before the insert must not hold all members. A second run then competes for them.
+	stall := max(l.cfg.Grace/10, batchStallMin)
+	hung := time.AfterFunc(stall, func() {
+		leaveTurn()
+		b.run(ctx)
+	})
+	b.write(ctx, sync.OnceValue(func() []*member {
+		hung.Stop()
+		members := b.seal()
+		// If the transaction hangs later, its members must wait, but other appends get their places.
+		hung = time.AfterFunc(stall, func() {
+			leaveTurn()
+			for _, m := range members {
+				m.leaveAdmission()
+			}
+		})
+		return members
+	}))
+	hung.Stop()
 }
 
 // enterSharedWrites waits until a batch, or a call that was admitted to join one, may use a connection. Many
@@ -194,7 +202,7 @@ func (b *writeBatch) write(ctx context.Context, getMembers func() []*member) {
 	err := b.log.write(ctx, func(tx *sql.Tx) error {
 		tickets := sortedTickets(getMembers())
 		if len(tickets) == 0 {
-			return context.Canceled // All members have withdrawn.
+			return context.Canceled // All members have withdrawn, or another run has them.
 		}
 		return b.log.insert(ctx, tx, tickets)
 	}, nil)

@@ -287,20 +287,25 @@ func (b *batches) besideHungBeginning() {
 	}
 	b.grace = time.Second
 	release := b.hold(&b.counted.begins, 1)
-	calls := []*call{b.start("hung", "a", 1)}
+	first := b.start("first", "a", 1)
 	b.awaitHeld(&b.counted.begins, 1)
-	testenv.Eventually(b, Timeout, "a call passes the hung batch", func() bool {
-		c := b.start(len(calls), "a", 1)
-		calls = append(calls, c)
-		select {
-		case <-c.done:
-			return true
-		case <-time.After(time.Second):
-			return false
-		}
-	})
+	b.stored(append(b.startQuiet(8), first)...)
 	release()
-	b.stored(calls...)
+}
+
+// The connection that seemed to hang becomes ready while the other one is writing the rows.
+func (b *batches) slowBeginning() {
+	if b.d.Dialect == msglog.SQLite {
+		return // It has one write transaction at a time.
+	}
+	b.grace = time.Second
+	begin, commit := b.hold(&b.counted.begins, 1), b.hold(&b.counted.commits, 1)
+	c := b.start("slow", "a", 1)
+	b.awaitHeld(&b.counted.commits, 1)
+	begin()
+	testenv.Eventually(b, Timeout, "the slow run has ended", func() bool { return b.goroutines("(*writeBatch).run+") == 1 })
+	commit()
+	b.stored(c)
 }
 
 // The hung calls have had all admission slots.
@@ -308,7 +313,7 @@ func (b *batches) besideFullHungBatch() {
 	if b.d.Dialect == msglog.SQLite {
 		return // A hung writer holds its only write lock.
 	}
-	b.grace = 10 * time.Second // The batch takes rows for a tenth of this.
+	b.grace = time.Second
 	admitted := 8 * b.limitPool()
 	release := b.hold(&b.counted.commits, 1)
 	var hung []*call
@@ -353,7 +358,9 @@ func (b *batches) hungBatchesAreLimited() {
 	waiting := b.startQuiet(4)
 	b.awaitMembers(appendsMax + 4)
 	notify.Pause(b.ctx, 300*time.Millisecond)
-	b.tookTransactions(appendsMax)
+	if n := b.counted.transactions.peak(); n > appendsMax {
+		b.Errorf("%d transactions at once", n)
+	}
 	release()
 	b.stored(append(hung, waiting...)...)
 }

@@ -45,6 +45,7 @@ func (d Database) runBatches(t *testing.T) {
 		"appends continue beside a hung beginning":   (*batches).besideHungBeginning,
 		"appends continue beside a full hung batch":  (*batches).besideFullHungBatch,
 		"replayed calls take a limited number":       (*batches).replaysAreLimited,
+		"a slow beginning writes nothing twice":      (*batches).slowBeginning,
 		"hung batches take a limited number":         (*batches).hungBatchesAreLimited,
 		"a commit's reply is lost":                   (*batches).lostReply,
 	} {
@@ -92,6 +93,7 @@ func (b *batches) fewTexts() {
 
 func (b *batches) backlog() {
 	const appends = 400
+	b.grace = time.Second // A batch that waits for a connection must not give its admission slots away.
 	admitted := 8 * b.limitPool()
 	var allocated atomic.Int64
 	log := b.log(allocFunc(func(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
@@ -104,7 +106,7 @@ func (b *batches) backlog() {
 		calls = append(calls, b.startWith(log, i, "a", nil))
 	}
 	b.awaitMembers(admitted)
-	notify.Pause(b.ctx, 300*time.Millisecond)
+	notify.Pause(b.ctx, 500*time.Millisecond)
 	// A process that is descheduled admits a few more.
 	if n := allocated.Load(); n >= appends/2 {
 		b.Errorf("%d appends have a number and wait for the database, want about %d", n, admitted)
