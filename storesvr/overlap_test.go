@@ -174,12 +174,22 @@ func TestNearStoresCommitSerially(t *testing.T) {
 }
 
 func TestSlowOrHungLeaderIsReplacedWhileCommitsOverlap(t *testing.T) {
-	for write, within := range map[time.Duration]time.Duration{60 * time.Millisecond: 10 * time.Second, 2 * time.Second: testTTL * 3 / 4, hung: testTTL * 3 / 4} {
+	const withinLease = testTTL * 3 / 4
+	for _, c := range []struct{ firstWrite, write, within time.Duration }{
+		{0, 60 * time.Millisecond, 8 * time.Second},
+		{0, 2 * time.Second, withinLease},
+		{0, hung, withinLease},
+		{300 * time.Millisecond, hung, withinLease},
+	} {
 		withOverlap(t, func(t *testing.T, g *group, disks map[string]*slowDisk, _ *traffic) {
 			old := g.leader()
 			first, second := g.followers()
-			disks[old.cfg.ID].set(write)
-			testenv.Eventually(t, within, "another leader", func() bool {
+			if c.firstWrite > 0 {
+				disks[old.cfg.ID].set(c.firstWrite)
+				time.Sleep(c.firstWrite + 20*time.Millisecond)
+			}
+			disks[old.cfg.ID].set(c.write)
+			testenv.Eventually(t, c.within, "another leader", func() bool {
 				a, _ := g.nodes[first].Leading()
 				b, _ := g.nodes[second].Leading()
 				return a || b
@@ -187,6 +197,19 @@ func TestSlowOrHungLeaderIsReplacedWhileCommitsOverlap(t *testing.T) {
 			disks[old.cfg.ID].set(0)
 		})
 	}
+}
+
+func TestLeaderStaysIfAllDisksSlowDownWhileCommitsOverlap(t *testing.T) {
+	withOverlap(t, func(t *testing.T, g *group, disks map[string]*slowDisk, _ *traffic) {
+		lead := g.leader()
+		_, term := lead.Leading()
+		setAll(disks, 350*time.Millisecond)
+		disks[lead.cfg.ID].set(400 * time.Millisecond)
+		time.Sleep(10 * time.Second)
+		if leads, now := lead.Leading(); !leads || now != term || lead.CommitsOverlap() {
+			t.Errorf("leads %v in term %d, began in %d; overlap is %v", leads, now, term, lead.CommitsOverlap())
+		}
+	})
 }
 
 func TestEveryBatchIsAnsweredWhenALeaderWithTwoCommitsInFlightGoes(t *testing.T) {

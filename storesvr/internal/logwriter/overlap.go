@@ -89,8 +89,6 @@ func (o *Overlap) Decide(term uint64, peers func() (answering []raft.ServerID, v
 	if now := time.Now(); now.Sub(o.checkedAt) >= overlapCheckEvery {
 		answering, voters := peers()
 		path := o.writer.followers.nearestMajority(term, answering, voters)
-		// The leader's write must be a mean. While commits overlap, Transport reads the second acknowledgment only
-		// after holding the first, so AreFaster cannot see a slow leader until this check has ended the overlap.
 		path.write = max(path.write, o.writer.disk.State().Typical)
 		o.mode, o.checkedAt = o.mode.next(now, path), now
 	}

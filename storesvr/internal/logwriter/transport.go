@@ -179,16 +179,16 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *ra
 		t.writer.followers.update(id, q.Term, func(p *follower) { p.noteHeartbeat(time.Since(sent)) })
 		return nil
 	}
-	return t.hold(id, q, r, sent, t.closed)
+	return t.hold(id, q, r, time.Since(sent), t.closed)
 }
 
 // hold implements rule 1. After an error, Raft must not see the reply.
-func (t *Transport) hold(id raft.ServerID, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse, sent time.Time, cancel <-chan struct{}) error {
+func (t *Transport) hold(id raft.ServerID, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse, took time.Duration, cancel <-chan struct{}) error {
 	if !r.Success || len(q.Entries) == 0 || t.skipHold {
 		return nil
 	}
 	last := q.Entries[len(q.Entries)-1].Index
-	t.writer.followers.update(id, q.Term, func(p *follower) { p.acknowledge(last, time.Since(sent)) })
+	t.writer.followers.update(id, q.Term, func(p *follower) { p.acknowledge(last, took) })
 	if err := t.writer.awaitDurable(last, cancel); err != nil {
 		return err
 	}
@@ -204,7 +204,9 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 	}
 	p := &pipeline{AppendPipeline: inner, replies: make(chan raft.AppendFuture), closed: make(chan struct{})}
 	p.close = sync.OnceFunc(func() { close(p.closed) })
-	go p.deliver(func(f raft.AppendFuture) error { return t.hold(id, f.Request(), f.Response(), f.Start(), p.closed) })
+	go p.deliver(func(f raft.AppendFuture, took time.Duration) error {
+		return t.hold(id, f.Request(), f.Response(), took, p.closed)
+	})
 	return p, nil
 }
 
@@ -223,15 +225,24 @@ func (p *pipeline) Close() error {
 }
 
 // deliver passes the replies on in order. hold fails only if the pipeline is closed or the node stops.
-func (p *pipeline) deliver(hold func(raft.AppendFuture) error) {
+func (p *pipeline) deliver(hold func(reply raft.AppendFuture, took time.Duration) error) {
+	took := time.Duration(math.MaxInt64)
 	for {
 		var reply raft.AppendFuture
 		select {
 		case reply = <-p.AppendPipeline.Consumer():
-		case <-p.closed:
-			return
+			// This reply arrived at some time while the previous one was held. If the hold counted as the
+			// follower's time, a slow leader would take its followers for slow too, and stay in office.
+			took = min(took, time.Since(reply.Start()))
+		default:
+			select {
+			case reply = <-p.AppendPipeline.Consumer():
+				took = time.Since(reply.Start())
+			case <-p.closed:
+				return
+			}
 		}
-		if hold(reply) != nil {
+		if hold(reply, took) != nil {
 			return
 		}
 		select {
