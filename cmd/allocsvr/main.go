@@ -51,6 +51,7 @@ func start(c *config.AllocSvr, log *zap.Logger) (*daemon.Running, error) {
 	if err != nil {
 		return nil, err
 	}
+	tiers.LimitRuntime(c.ArenaMaxMB, 0, log)
 	restarts := daemon.NewRestarts(arenaCompatibilityID(c))
 	cfg := tiers.Alloc(c, own, log, lns[0], lns[1], lns[2], lns[3])
 	cfg.Restart = restarts.Ask

@@ -77,6 +77,7 @@ func startNode(c *config.Combined, log *zap.Logger) (*daemon.Running, error) {
 	if err != nil {
 		return nil, err
 	}
+	tiers.LimitRuntime(a.ArenaMaxMB, c.Store.StoreMemoryMB, log)
 	store, alloc := tiers.Store(&c.Store, own, log, lns[4], nil), tiers.Alloc(a, own, log, lns[0], lns[1], lns[2], lns[3])
 	store.InitialAdmin = c.InitialAdmin
 	if err := tiers.CheckEarlierData(&store); err != nil {
