@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -50,8 +51,8 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 		opt(&o)
 	}
 	c := &Client{opts: &o}
+	o.frames.dialer = o.relayDialer(servers) // With a custom Transport, only its allowance is used.
 	if o.transport == nil {
-		o.frames.dialer = o.relayDialer(servers)
 		o.transport = o.frames
 	}
 	if t, ok := o.transport.(clusterTransport); ok {
@@ -97,20 +98,35 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	return c, nil
 }
 
+// firstRoutesExtra is the time that Dial adds to its limits after a round in which no server answered.
+var firstRoutesExtra = backoff.Policy{First: fetchTimeout, Longest: 8 * fetchTimeout}
+
+// firstRoutes asks the servers in rounds until one returns a route table. The first round passes quickly over dead
+// servers. If none answers, the network may be slow, so later rounds wait longer.
 func (c *Client) firstRoutes(ctx context.Context) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, c.opts.defaultTimeout)
 		defer cancel()
 	}
+	deadline, _ := ctx.Deadline()
+	allowance := c.opts.frames.dialer.Limits()
+	defer allowance.Grant(0) // From then on, the measured round trip extends the limits.
 	var last error
-	for {
-		if err := c.routes.fetch(ctx, "", false); err == nil {
+	for silentRounds := 0; ; {
+		err := c.routes.fetch(ctx, "", false)
+		if err == nil {
 			return nil
 		} else if status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED {
 			return &Error{Kind: KindUnauthorized, Err: err}
 		} else if last == nil || ctx.Err() == nil {
 			last = err
+		}
+		if _, answered := errors.AsType[*status.Failure](err); !answered {
+			// Every server must still get its turn before the deadline.
+			share := (time.Until(deadline) - refreshEvery) / time.Duration(len(c.routes.servers))
+			allowance.Grant(min(firstRoutesExtra.Ceiling(silentRounds), share-fetchTimeout))
+			silentRounds++
 		}
 		if !notify.Pause(ctx, refreshEvery) {
 			return &Error{Kind: KindUnavailable, Err: fmt.Errorf("no server returned a route table: %w", joinErrors(ctx.Err(), last))}

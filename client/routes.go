@@ -217,7 +217,7 @@ func (r *routes) fetch(ctx context.Context, set string, isPoll bool) error {
 // fetchFrom fetches the route table from one server. If a Set is named, the routes within other
 // Sets are omitted.
 func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
-	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.opts.frames.dialer.Limits().Extend(fetchTimeout))
 	defer cancel()
 	return r.pool.use(addr, func(c Conn) error {
 		d, t, err := getRoutes(ctx, c, &seqpb.RoutesRequest{Cluster: r.cluster(), Set: set})

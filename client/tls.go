@@ -71,7 +71,7 @@ func (o *options) enableTLS() *tlsSettings {
 		if err := o.tls.load(); err != nil {
 			o.logger.Warn("a TLS file is unusable; keeping its previous contents", "error", err)
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), tlsTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), o.frames.dialer.Limits().Extend(tlsTimeout))
 		defer cancel()
 		return certs.Secure(ctx, conn, o.tls.config(), addr)
 	}

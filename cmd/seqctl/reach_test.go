@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -154,9 +154,9 @@ func auditable(statuses ...any) replies {
 	return replies{"Status": statuses, "Events": {&seqpb.EventsReply{}}}
 }
 
-func appFor(servers ...string) *app.App {
+func appFor() *app.App {
 	a := app.New(io.Discard, io.Discard)
-	a.Servers, a.Timeout = servers, time.Minute
+	a.Timeout = time.Minute
 	return a
 }
 
@@ -173,11 +173,20 @@ func wasAsked[Q any](s *script) bool {
 	})
 }
 
-// onceAnswersArePrompt repeats a check until it passes. On a busy machine, a node can miss the half second that a
-// search gives it, and then rightly counts as hung.
-func onceAnswersArePrompt(t *testing.T, check func() error) {
-	t.Helper()
-	testenv.EventuallySucceeds(t, 30*time.Second, check)
+// A node on a busy machine can miss the half second that a search gives it, and then rightly counts as hung. Tests
+// therefore lengthen the patience: a little if they must wait for its end, and otherwise far beyond any delay.
+const (
+	awaitedPatience = 2 * time.Second
+	endlessPatience = time.Minute
+)
+
+// patientApp returns an App whose timeout does not reduce the given patience.
+func patientApp(t *testing.T, patience time.Duration, servers ...string) *app.App {
+	a := app.New(io.Discard, io.Discard)
+	a.Server, a.Space, a.Format = strings.Join(servers, ","), "uid", "table"
+	a.Timeout, a.Patience = 20*patience, patience
+	testenv.Must(t, a.Check())
+	return a
 }
 
 // The delays make the wrong node the faster one, so a search that goes by speed fails every time.
@@ -194,29 +203,26 @@ func TestFirstLiveNodeChoosesTheClusterAndMayFinishAnElection(t *testing.T) {
 		"no leader":                {statuses: []any{leaderless()}, secondCluster: "id-1", called: 1},
 		"an election":              {statuses: []any{leaderless(), leaderless(), healthy()}, secondCluster: "id-1"},
 		"an old leader that hangs": {statuses: []any{nil, nil, healthy()}, secondCluster: "id-1"},
-		"no leader, other cluster": {statuses: []any{leaderless()}, replyAfter: 700 * time.Millisecond, secondCluster: "id-2"},
+		"no leader, other cluster": {statuses: []any{leaderless()}, replyAfter: awaitedPatience + 200*time.Millisecond, secondCluster: "id-2"},
 		"a faster node of another": {
 			afterAHungNode: true, statuses: []any{healthy()}, aliveAfter: 100 * time.Millisecond, secondCluster: "id-2",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			onceAnswersArePrompt(t, func() error {
-				nodes := []*script{
-					serveScript(t, &script{clusterID: "id-1", aliveAfter: c.aliveAfter, replyAfter: c.replyAfter, replies: auditable(c.statuses...)}),
-					serveScript(t, &script{clusterID: c.secondCluster, replies: auditable(healthy())}),
-				}
-				servers := []string{nodes[0].addr, nodes[1].addr}
-				if c.afterAHungNode {
-					servers = slices.Insert(servers, 0, silentServer(t))
-				}
-				a := appFor(servers...)
-				err := errors.Join(askAudit(t, a), askAudit(t, a)) // A command's later calls must stay at that node.
-				if err != nil || !wasAsked[*seqpb.EventsRequest](nodes[c.called]) || wasAsked[*seqpb.EventsRequest](nodes[1-c.called]) {
-					return fmt.Errorf("want the call only at node %d; its error is %q", c.called, fmt.Sprint(err))
-				}
-				return nil
-			})
+			nodes := []*script{
+				serveScript(t, &script{clusterID: "id-1", aliveAfter: c.aliveAfter, replyAfter: c.replyAfter, replies: auditable(c.statuses...)}),
+				serveScript(t, &script{clusterID: c.secondCluster, replies: auditable(healthy())}),
+			}
+			servers := []string{nodes[0].addr, nodes[1].addr}
+			if c.afterAHungNode {
+				servers = slices.Insert(servers, 0, silentServer(t))
+			}
+			a := patientApp(t, awaitedPatience, servers...)
+			err := errors.Join(askAudit(t, a), askAudit(t, a)) // A command's later calls must stay at that node.
+			if err != nil || !wasAsked[*seqpb.EventsRequest](nodes[c.called]) || wasAsked[*seqpb.EventsRequest](nodes[1-c.called]) {
+				t.Errorf("want the call only at node %d; its error is %v", c.called, err)
+			}
 		})
 	}
 }
@@ -225,57 +231,52 @@ func TestNodeOfTheDirectorySetWaitsForNoElection(t *testing.T) {
 	t.Parallel()
 	directory := healthy()
 	directory.Sets[0].Directory = true
-	onceAnswersArePrompt(t, func() error {
-		first, second := scripted(t, auditable(leaderless())), scripted(t, auditable(directory))
-		err := askAudit(t, appFor(first.addr, second.addr))
-		if requests := len(first.asked()); requests != 1 {
-			return fmt.Errorf("the node without a leader has had %d requests", requests)
-		}
-		return err
-	})
+	first, second := scripted(t, auditable(leaderless())), scripted(t, auditable(directory))
+	testenv.Must(t, askAudit(t, patientApp(t, endlessPatience, first.addr, second.addr)))
+	if requests := len(first.asked()); requests != 1 {
+		t.Errorf("the node without a leader has had %d requests", requests)
+	}
 }
 
 func TestCommandWaitsForAnElectionOnlyOnce(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	first, second := scripted(t, auditable(leaderless())), scripted(t, auditable(healthy()))
-	a := appFor(first.addr, second.addr)
+	a := patientApp(t, awaitedPatience, first.addr, second.addr)
 	probesOfACall := func() int {
 		before := len(first.asked())
 		testenv.Must(t, askAudit(t, a))
 		return len(first.asked()) - before
 	}
-	probesOfACall()
-	onceAnswersArePrompt(t, func() error {
-		if probes := probesOfACall(); probes > 1 {
-			return fmt.Errorf("a later call has sent %d probes to the node without a leader", probes)
-		}
-		return nil
-	})
+	if probes := probesOfACall(); probes < 2 {
+		t.Errorf("the first call has sent %d probes to the node without a leader", probes)
+	}
+	if probes := probesOfACall(); probes > 1 {
+		t.Errorf("a later call has sent %d probes to the node without a leader", probes)
+	}
 }
 
 func TestRejectedLoginEndsTheSearch(t *testing.T) {
 	t.Parallel()
 	denied := status.Refusef(seqpb.Code_CODE_UNAUTHORIZED, "the credentials match no user")
-	onceAnswersArePrompt(t, func() error {
-		first, second := serveScript(t, &script{refusal: denied}), scripted(t, replies{"Status": {healthy()}})
-		_, _, errs := ctl(first.addr+","+second.addr, "audit")
-		if !strings.Contains(errs, "match no user") || len(second.asked()) > 0 {
-			return fmt.Errorf("the second node has had %d requests: %s", len(second.asked()), errs)
-		}
-		return nil
-	})
+	first, second := serveScript(t, &script{refusal: denied}), scripted(t, replies{"Status": {healthy()}})
+	err := askAudit(t, patientApp(t, endlessPatience, first.addr, second.addr))
+	if err == nil || !strings.Contains(err.Error(), "match no user") || len(second.asked()) > 0 {
+		t.Errorf("the second node has had %d requests: %v", len(second.asked()), err)
+	}
 }
 
 func TestSlowNodeThatAnswersKeepsTheCallForTheWholeTimeout(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	onceAnswersArePrompt(t, func() error {
-		slow, other := scripted(t, replies{"Status": {healthy()}}), scripted(t, replies{"Status": {healthy()}})
-		code, _, errs := ctl(slow.addr+","+other.addr, "audit", "--timeout", "5s")
-		if code != 1 || !strings.Contains(errs, "no answer from "+slow.addr+" in time") || wasAsked[*seqpb.EventsRequest](other) {
-			return fmt.Errorf("the call has left the slow node: exit %d: %s", code, errs)
-		}
-		return nil
-	})
+	slow, other := scripted(t, replies{"Status": {healthy()}}), scripted(t, replies{"Status": {healthy()}})
+	// The context ends the call, because a short timeout would reduce the patience.
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	a := patientApp(t, endlessPatience, slow.addr, other.addr)
+	var reply *seqpb.EventsReply
+	err := a.At(t.Context(), ctx, a.Servers, app.Question, adminrpc.Unary(&reply, (*rpc.AdminConn).Events, &seqpb.EventsRequest{}))
+	if err == nil || !strings.Contains(err.Error(), "no answer from "+slow.addr+" in time") || wasAsked[*seqpb.EventsRequest](other) {
+		t.Errorf("the call has left the slow node: %v", err)
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/rpc/rpctest"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/setadmin"
@@ -22,7 +23,11 @@ import (
 
 func TestMain(m *testing.M) {
 	os.Unsetenv(app.ServerVariable)
-	goleak.VerifyTestMain(m, rpctest.IgnoreKitex()...)
+	exit := goleak.Cleanup(func(code int) {
+		testenv.RemoveBinaries()
+		os.Exit(code)
+	})
+	goleak.VerifyTestMain(m, append(rpctest.IgnoreKitex(), exit)...)
 }
 
 // replies lists the fake server's replies for each method, in order. The last reply repeats. A

@@ -154,7 +154,7 @@ func TestStatusShowsAllSets(t *testing.T) {
 		t.Errorf("of a set that does not answer more is said than is known: %s", out)
 	}
 	if code != 0 || !strings.Contains(out, "set s1 ") || !strings.Contains(out, "set s2 ") || !strings.Contains(out, "set s3 ") ||
-		!strings.Contains(out, "! set s3: none of its stores ("+dead+") answers") {
+		!strings.Contains(out, "! Set s3 does not answer at "+dead+": ") || strings.Count(out, "\n! Set s3") != 1 {
 		t.Errorf("exit %d, %s %s", code, out, errs)
 	}
 }

@@ -10,9 +10,10 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/relay"
+	"github.com/seqsvr/seqsvr/internal/tcp"
 )
 
-// connectTimeout limits the TCP connect and, separately, the handshake.
+// connectTimeout limits the TCP connect and, separately, each step of the handshake. A client's allowance extends it.
 const connectTimeout = time.Second
 
 var errClosed = errors.New("the connection was closed by this process")
@@ -24,6 +25,8 @@ type Client struct {
 	dial    func() (net.Conn, *tlsBaseConn, error)
 	token   func() string
 	cluster func() string
+	// allowance is nil if the client has no relay.Dialer.
+	allowance *tcp.Allowance
 
 	mu      sync.Mutex // guards the fields below
 	closed  bool
@@ -50,8 +53,8 @@ func DialVia(d *relay.Dialer, addr string, secure func(c net.Conn, addr string) 
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		return nil, err
 	}
-	return &Client{dial: func() (net.Conn, *tlsBaseConn, error) {
-		c, err := d.Dial(addr, connectTimeout)
+	return &Client{allowance: d.Limits(), dial: func() (net.Conn, *tlsBaseConn, error) {
+		c, err := d.Dial(addr, d.Limits().Extend(connectTimeout))
 		if err != nil || secure == nil {
 			return c, nil, err
 		}
@@ -112,7 +115,7 @@ func (c *Client) connect(d *pendingDial) {
 	defer close(d.done)
 	nc, u, err := c.dial()
 	if err == nil {
-		err = greet(nc)
+		err = greet(nc, c.allowance)
 	}
 	var expect expectation
 	if err == nil {
@@ -140,8 +143,9 @@ func (c *Client) connect(d *pendingDial) {
 }
 
 // greet performs the protocol handshake, and closes the connection on failure.
-func greet(c net.Conn) error {
-	err := c.SetDeadline(time.Now().Add(connectTimeout))
+func greet(c net.Conn, allowance *tcp.Allowance) error {
+	began := time.Now()
+	err := c.SetDeadline(began.Add(allowance.Extend(connectTimeout)))
 	if err == nil {
 		_, err = io.WriteString(c, Preface)
 	}
@@ -159,6 +163,7 @@ func greet(c net.Conn) error {
 		c.Close()
 		return fmt.Errorf("no handshake from the server; it is stopping, is full, requires TLS, or is not a seqsvr node: %w", err)
 	}
+	allowance.Observe(time.Since(began))
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/tcp"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -108,7 +109,7 @@ func (c *Client) negotiate(nc net.Conn) (e expectation, err error) {
 			nc.Close()
 		}
 	}()
-	h, _, err := exchange(nc, Append(nil, Ping, 0))
+	h, _, err := exchange(nc, c.allowance, Append(nil, Ping, 0))
 	if err != nil {
 		return e, err
 	}
@@ -119,7 +120,7 @@ func (c *Client) negotiate(nc net.Conn) (e expectation, err error) {
 	if c.token != nil {
 		out = appendText(out, Login, c.token())
 	}
-	h, body, err := exchange(nc, Append(out, GetRoutes, 0))
+	h, body, err := exchange(nc, c.allowance, Append(out, GetRoutes, 0))
 	if err != nil {
 		return e, err
 	}
@@ -135,10 +136,10 @@ const pingIdentify = 1
 // Identify asks the server of a new connection for its cluster ID and node name. It needs
 // no login. Both are empty for a server at revision 0.
 func Identify(c net.Conn) (clusterID, node string, err error) {
-	if err := greet(c); err != nil {
+	if err := greet(c, nil); err != nil {
 		return "", "", err
 	}
-	_, body, err := exchange(c, Begin(nil, Ping, pingIdentify, 0))
+	_, body, err := exchange(c, nil, Begin(nil, Ping, pingIdentify, 0))
 	clusterID, node, _ = strings.Cut(string(body), "\n")
 	return clusterID, node, err
 }
@@ -157,9 +158,9 @@ func (c *ServerConn) pong(ping Head) {
 }
 
 // exchange writes frames and reads one, on a connection that carries no calls yet.
-func exchange(c net.Conn, out []byte) (h Head, body []byte, err error) {
+func exchange(c net.Conn, allowance *tcp.Allowance, out []byte) (h Head, body []byte, err error) {
 	head := make([]byte, HeadBytes)
-	if err = c.SetDeadline(time.Now().Add(connectTimeout)); err == nil {
+	if err = c.SetDeadline(time.Now().Add(allowance.Extend(connectTimeout))); err == nil {
 		_, err = c.Write(out)
 	}
 	if err == nil {

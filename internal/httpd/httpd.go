@@ -86,11 +86,12 @@ func ServeHandler(ln net.Listener, h http.Handler, secure *tls.Config, log *zap.
 	conns := connlimit.New(connlimit.Limits{All: connsMax, Strangers: strangersMax}, log)
 	ln = conns.Listener(tcp.RawIOListener{Listener: tcp.TimeoutListener{Listener: ln}})
 	if secure != nil {
-		ln = tls.NewListener(ln, secure)
+		ln = tls.NewListener(lingeringListener{ln}, secure)
 	}
 	s := &Server{addr: ln.Addr(), conns: conns, done: make(chan struct{}), http: &http.Server{
 		Handler: withCaller(h), ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			ctx = context.WithValue(ctx, lingeringKey{}, lingeringOf(c))
 			return context.WithValue(ctx, guestKey{}, connlimit.GuestOf(c))
 		},
 		MaxHeaderBytes: maxHeaderBytes, ErrorLog: zap.NewStdLog(log.WithOptions(zap.IncreaseLevel(zap.ErrorLevel))),
@@ -119,6 +120,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.http.Hand
 
 func withCaller(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if c, _ := r.Context().Value(lingeringKey{}).(*lingeringConn); c != nil && r.Close {
+			c.lastRequest.Store(true)
+		}
 		h.ServeHTTP(w, r.WithContext(access.With(r.Context(), certs.CallerOf(r.TLS, r.RemoteAddr))))
 	})
 }

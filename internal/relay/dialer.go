@@ -45,6 +45,8 @@ type Dialer struct {
 	Token func() string
 	// OnFirstUse, if not nil, is called the first time that mode Auto falls back to a tunnel.
 	OnFirstUse func(addr, via string)
+	// Allowance extends the time limits of the client that uses this Dialer.
+	Allowance tcp.Allowance
 
 	firstUse sync.Once
 	// Addresses that were once dialed directly are never tunneled, because a later dial failure
@@ -57,6 +59,14 @@ type Dialer struct {
 
 	resolve    sync.Once
 	onLoopback bool
+}
+
+// Limits returns the Dialer's allowance, or nil for a nil Dialer.
+func (d *Dialer) Limits() *tcp.Allowance {
+	if d == nil {
+		return nil
+	}
+	return &d.Allowance
 }
 
 // Dial connects to addr. A tunnel has the type *Conn.
@@ -72,7 +82,13 @@ func (d *Dialer) DialAdmin(server, addr string, timeout time.Duration) (net.Conn
 	if d == nil {
 		return tcp.Dial("tcp", addr, timeout)
 	}
-	return d.dial(addr, timeout, func(ctx context.Context) (*Conn, error) { return d.tunnel(ctx, server, AdminPort) })
+	// A node opens a tunnel only to its own admin port. If the user did not give the node's address, the way to the
+	// node may itself be a tunnel.
+	connect := directly(server)
+	if !slices.Contains(d.Servers, server) {
+		connect = func(context.Context) (net.Conn, error) { return d.Dial(server, timeout) }
+	}
+	return d.dial(addr, timeout, func(ctx context.Context) (*Conn, error) { return d.tunnel(ctx, server, AdminPort, connect) })
 }
 
 type openTunnel func(context.Context) (*Conn, error)
@@ -155,7 +171,7 @@ func (d *Dialer) tunnelViaAny(ctx context.Context, target string) (c *Conn, err 
 	first := int(d.next.Load())
 	for i := range d.Servers {
 		at := (first + i) % len(d.Servers)
-		if c, err = d.tunnel(ctx, d.Servers[at], target); err == nil {
+		if c, err = d.tunnel(ctx, d.Servers[at], target, directly(d.Servers[at])); err == nil {
 			break
 		}
 		d.next.Store(uint32(at + 1))
@@ -166,20 +182,27 @@ func (d *Dialer) tunnelViaAny(ctx context.Context, target string) (c *Conn, err 
 	return c, err
 }
 
-func (d *Dialer) tunnel(ctx context.Context, server, target string) (*Conn, error) {
+// connector opens the connection on which a server is asked for a tunnel.
+type connector func(context.Context) (net.Conn, error)
+
+func directly(server string) connector {
+	return func(ctx context.Context) (net.Conn, error) { return tcp.DialContext(ctx, "tcp", server) }
+}
+
+func (d *Dialer) tunnel(ctx context.Context, server, target string, connect connector) (*Conn, error) {
 	q := Request{Target: target}
 	if d.Token != nil {
 		q.Token = d.Token()
 	}
-	c, _, err := d.ask(ctx, server, q)
+	c, _, err := d.ask(ctx, server, q, connect)
 	if err != nil {
 		return nil, fmt.Errorf("relay through %s: %w", server, err)
 	}
 	return newConn(c, server), nil
 }
 
-func (d *Dialer) ask(ctx context.Context, server string, q Request) (c net.Conn, r reply, err error) {
-	raw, err := tcp.DialContext(ctx, "tcp", server)
+func (d *Dialer) ask(ctx context.Context, server string, q Request, connect connector) (c net.Conn, r reply, err error) {
+	raw, err := connect(ctx)
 	if err != nil {
 		return nil, r, err
 	}
@@ -218,13 +241,13 @@ func (d *Dialer) probe() (proxied, known bool) {
 	if d.probed {
 		return d.proxied, true
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), d.Allowance.Extend(probeTimeout))
 	defer cancel()
 	var wg sync.WaitGroup
 	var answered sync.Once
 	for _, server := range d.Servers {
 		wg.Go(func() {
-			c, r, err := d.ask(ctx, server, Request{})
+			c, r, err := d.ask(ctx, server, Request{}, directly(server))
 			if err != nil {
 				return
 			}

@@ -83,7 +83,7 @@ func (d Dialer) link(addr string, admin bool) (*link, error) {
 		kitex.WithTransportProtocol(kitextransport.GRPC),
 		kitex.WithProxy(fixedAddr{discovery.NewInstance("tcp", addr, discovery.DefaultWeight, nil)}),
 		kitex.WithDialer(&l.conns),
-		kitex.WithConnectTimeout(connectTimeout),
+		kitex.WithConnectTimeout(d.Relay.Limits().Extend(connectTimeout)),
 		kitex.WithErrorHandler(func(_ context.Context, err error) error { return err }),
 	}
 	return l, nil

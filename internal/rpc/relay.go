@@ -17,6 +17,8 @@ type relayedKey struct{}
 func (t *transport) serveRelay(c *guestConn, caller access.Caller, slow *time.Timer, activate func()) {
 	target := relay.Accept(c, func(q relay.Request) (net.Conn, error) { return t.relay(caller, q) })
 	if target == nil {
+		activate()
+		t.awaitClose(c)
 		return
 	}
 	slow.Stop()

@@ -166,6 +166,8 @@ func (t *transport) serve(c *guestConn) {
 	defer slow.Stop()
 	head, relayed, ok := t.readPreface(c)
 	if !ok {
+		activate()
+		t.awaitClose(c)
 		return
 	}
 	caller := certs.Caller(c)
@@ -195,6 +197,21 @@ func (t *transport) serve(c *guestConn) {
 		c.trackHTTP2()
 		t.serveGRPC(withCalls(ctx, c.guest), &prefixedConn{Conn: c, head: head}, slow, activate)
 	}
+}
+
+// awaitClose reads until the client closes a connection on which the node has nothing more to say. A TLS client ends
+// with a last record. If that record meets a closed socket, the kernel resets the connection, and kubectl port-forward
+// exits. The handshake's timer bounds the wait, and a stop of the node ends it.
+func (t *transport) awaitClose(c *guestConn) {
+	go func() {
+		select {
+		case <-t.stopped:
+			c.Close()
+		case <-c.life.Done():
+		}
+	}()
+	const lastRecordsMax = 4 << 10
+	_, _ = io.CopyN(io.Discard, c, lastRecordsMax)
 }
 
 // readPreface returns the 8 bytes that identify a connection's protocol. It first handles two

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/limits"
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
@@ -48,8 +49,8 @@ func Ask[Q any, R refusable](ctx context.Context, a *App, how AdminCall, call fu
 	return r, err
 }
 
-// hungRedirect is what a redirect to a hung node costs. The connection then times out, and the call goes on at the
-// next address.
+// hungRedirect is what a redirect to a hung node costs with the default timeout. The connection then times out, and
+// the call goes on at the next address.
 const hungRedirect = time.Second
 
 // AskOnce sends an admin request to a working node among addrs, and follows redirects to the leader.
@@ -59,7 +60,7 @@ func AskOnce[Q any, R refusable](ctx context.Context, a *App, addrs []string, wi
 	defer f.Close()
 	addrs = a.adminNodeFirst(ctx, addrs)
 	if len(addrs) > 1 {
-		within += hungRedirect
+		within += limits.Stretch(hungRedirect, a.Timeout)
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
@@ -190,6 +191,8 @@ func Explain(err error, how AdminCall) error {
 		return unavailableError{error: fmt.Errorf("the cluster is temporarily unavailable: %s: try again", e.Text)}
 	case e.Answered && e.Code != seqpb.Code_CODE_UNKNOWN_RESULT:
 		return fmt.Errorf("%s refused %s: %s: is it a server of this version of seqsvr?", e.Addr, e.Method, e.Text)
+	case e.NotSent && limits.AcceptedButSilent(e):
+		return unavailableError{error: fmt.Errorf("no answer from %s in time: it accepts connections, but is slow or frozen: try a longer --timeout", e.Addr)}
 	case e.NotSent:
 		return unavailableError{error: fmt.Errorf("no server answered at %s: %s: %s", e.Addr, e.Text, notSentRemedy(e.Text))}
 	case errors.Is(err, context.DeadlineExceeded):

@@ -13,13 +13,14 @@ import (
 	"golang.org/x/term"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/limits"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 )
 
 const (
 	DefaultServer  = "127.0.0.1:7100"
-	DefaultTimeout = 5 * time.Second
+	DefaultTimeout = limits.DefaultTimeout
 	ServerVariable = "SEQ_SERVER"
 )
 
@@ -45,6 +46,9 @@ type App struct {
 	// TimeoutGiven is true if --timeout was passed. The timeout then also bounds commands that have
 	// none by default.
 	TimeoutGiven bool
+	// Patience is how long a search waits for the first node before it asks others, or 0 for half a second. A short
+	// timeout reduces it.
+	Patience time.Duration
 	// Servers lists the addresses in --server. It is not empty after a successful call to Check.
 	Servers []string
 	// Relay is the --relay flag, which controls tunneling to unreachable nodes through other nodes.

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
@@ -19,59 +19,50 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// headStart is how much later than the one before it each server is dialed, unless that one has failed.
-// No server waits for longer than patienceMax.
-const headStart = 50 * time.Millisecond
-
-// reach returns the servers' addresses with the first to connect listed first. This detects a stopped
-// cluster at once, and avoids waiting for a server that drops packets. Earlier addresses are preferred,
-// because later ones may belong to a Set that is still being added.
+// reach fails unless a server accepts a connection. It thus detects a stopped cluster at once, which a call would
+// retry until its timeout. It returns the addresses in the order that the search has found.
 func (a *App) reach(ctx context.Context) ([]string, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	var dials sync.WaitGroup
-	defer dials.Wait()
-	defer cancel()
-	type answer struct {
-		server int
-		err    error
-	}
-	answers := make(chan answer, len(a.Servers))
-	failed := make([]chan struct{}, len(a.Servers))
-	for i, s := range a.Servers {
-		failed[i] = make(chan struct{})
-		dials.Go(func() {
-			if i > 0 {
-				select {
-				case <-failed[i-1]:
-				case <-time.After(min(time.Duration(i)*headStart, patienceMax)):
-				case <-ctx.Done():
-				}
-			}
-			conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", s)
-			if err == nil {
-				conn.Close()
-			} else {
-				close(failed[i])
-			}
-			answers <- answer{i, err}
-		})
-	}
-	failures := make([]error, len(a.Servers))
-	for range a.Servers {
-		r := <-answers
-		if r.err == nil {
-			a.setContacted(true)
-			first := a.Servers[r.server]
-			rest := slices.DeleteFunc(slices.Clone(a.Servers), func(s string) bool { return s == first })
-			servers := append([]string{first}, rest...)
-			return servers, a.checkCA(servers)
+	var mu sync.Mutex
+	// results has the outcome of the latest attempt at each address.
+	results := map[string]error{}
+	connects := func(ctx context.Context, addr string) bool {
+		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+		if err == nil {
+			conn.Close()
 		}
-		failures[r.server] = r.err
+		mu.Lock()
+		defer mu.Unlock()
+		if earlier, tried := results[addr]; !tried || earlier != nil { // An address may be listed twice.
+			results[addr] = err
+		}
+		return err == nil
 	}
-	if errors.Is(ctx.Err(), context.Canceled) {
-		return nil, errInterrupted
+	for {
+		servers := a.workingFirst(ctx, a.Servers, a.firstPatience(), connects)
+		if len(results) == 0 { // There was nothing to choose from.
+			_ = slices.ContainsFunc(servers, func(addr string) bool { return connects(ctx, addr) })
+		}
+		var failures []error
+		for _, addr := range a.Servers {
+			err, tried := results[addr]
+			if tried && err == nil {
+				a.setContacted(true)
+				return servers, a.checkCA(servers)
+			}
+			if tried {
+				failures = append(failures, err)
+			}
+		}
+		if errors.Is(ctx.Err(), context.Canceled) {
+			return nil, errInterrupted
+		}
+		// A search gives up after a few seconds, but the command's timeout may allow another.
+		gaveUp := slices.ContainsFunc(failures, wasCutShort)
+		if !gaveUp || expired(ctx) {
+			return nil, a.unreached(failures)
+		}
+		clear(results)
 	}
-	return nil, a.unreached(failures)
 }
 
 var errInterrupted = errors.New("interrupted: nothing was done: run it again")
@@ -90,8 +81,13 @@ func (a *App) unreached(failures []error) error {
 	return fmt.Errorf("no server answered at %s: %s: check --server and the network", at, brief.Join(slices.Compact(causes), "; "))
 }
 
+// wasCutShort reports whether a dial was still waiting when its search ended.
+func wasCutShort(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
 func dialCause(err error) string {
-	if errors.Is(err, context.DeadlineExceeded) {
+	if wasCutShort(err) {
 		return "no connection in time"
 	}
 	var op *net.OpError

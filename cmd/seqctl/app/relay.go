@@ -7,6 +7,7 @@ import (
 	"net"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/limits"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/relay"
 )
@@ -18,6 +19,7 @@ func (a *App) setUpRelay() error {
 		return cli.Usagef("--relay %q: want auto, always or never", a.Relay)
 	}
 	a.Dialer.Relay = &relay.Dialer{Mode: mode, Servers: a.Servers, Token: func() string { return a.Token }, OnFirstUse: a.noteRelay}
+	a.Dialer.Relay.Allowance.Grant(limits.Stretch(hungRedirect, a.Timeout) - hungRedirect)
 	if a.Dialer.TLS != nil {
 		a.Dialer.Relay.Secure = func(c net.Conn, addr string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(context.Background(), a.Timeout)

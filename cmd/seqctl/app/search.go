@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -15,8 +16,8 @@ import (
 // read-only probes. It can therefore ask many nodes at once, without ever repeating a change.
 
 const (
-	// patienceMax is how long a search waits for the first node before it asks others. A short timeout reduces it.
-	patienceMax = 500 * time.Millisecond
+	// defaultPatience is the default of App.Patience.
+	defaultPatience = 500 * time.Millisecond
 	// nextNodes is how many nodes a search asks before it asks all. They reach beyond one hung Set, and mostly spare
 	// a large cluster a handshake with every node.
 	nextNodes = 6
@@ -83,9 +84,11 @@ func (a *App) workingFirst(ctx context.Context, addrs []string, patience time.Du
 	return a.searched.silentLast(addrs)
 }
 
+func (a *App) patience() time.Duration { return cmp.Or(a.Patience, defaultPatience) }
+
 // firstPatience is the patience of a search that chooses the command's cluster. It is as long as the timeout allows,
 // so that a distant node does not lose the command to a near one of another cluster.
-func (a *App) firstPatience() time.Duration { return min(patienceMax, a.Timeout/2) }
+func (a *App) firstPatience() time.Duration { return min(a.patience(), a.Timeout/2) }
 
 // outcome is the result of one probe.
 type outcome int

@@ -46,7 +46,7 @@ func (a *App) adminNodeFirst(ctx context.Context, addrs []string) []string {
 }
 
 // leaderPatience leaves the call half of the timeout, even if no node has a leader.
-func (a *App) leaderPatience() time.Duration { return min(patienceMax, a.Timeout/10) }
+func (a *App) leaderPatience() time.Duration { return min(a.patience(), a.Timeout/10) }
 
 // liveNodeFirst puts the first node that answers at the front, and keeps the command in that node's cluster. Its
 // probe needs no other node, so it is quick during an election too.

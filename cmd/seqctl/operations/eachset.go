@@ -53,7 +53,7 @@ func severalSets(ctx context.Context, a *app.App) []*router.SetRoutes {
 // forward. The silence of other Sets is then no sign of an outage.
 func reachesOnlyServer(ctx context.Context, a *app.App) bool {
 	rep, silent := outage.AskStores(ctx, a)
-	return rep != nil && !slices.Contains(silent, false)
+	return rep != nil && !slices.ContainsFunc(silent, func(s *outage.Silence) bool { return s == nil || s.Slow })
 }
 
 // warnOfSetsLeftOut names the Sets that a command cannot cover through --server.

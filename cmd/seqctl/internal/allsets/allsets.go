@@ -19,7 +19,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/brief"
 	"github.com/seqsvr/seqsvr/internal/missingranges"
 	"github.com/seqsvr/seqsvr/internal/rpc"
-	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -36,14 +35,18 @@ type View struct {
 
 	// unlisted is set if further Sets may exist.
 	unlisted error
-	silent   []error
+	silent   []*outage.Silence
 	// unassigned has the ranges that the directory assigns to no Set.
 	unassigned []string
 }
 
 // Incomplete returns an error if the view lacks a Set or its nodes.
 func (v *View) Incomplete() error {
-	if err := errors.Join(v.unlisted, brief.Errors(v.silent)); err != nil {
+	var silent []error
+	for _, s := range v.silent {
+		silent = append(silent, s)
+	}
+	if err := errors.Join(v.unlisted, brief.Errors(silent)); err != nil {
 		return fmt.Errorf("%w: see seqctl status", app.OneLine(err))
 	}
 	return nil
@@ -106,17 +109,7 @@ func ask(ctx context.Context, a *app.App) (*View, error) {
 	moves, directoryErr := v.list(ctx, a)
 	v.addListed(ctx, a, rep)
 	v.Status = answers.StatusOf(rep, moves)
-	var unheard []string
-	switch {
-	case v.unlisted != nil && rep.MapVersion > 1:
-		unheard = append(unheard, "The directory Set does not answer, so migrations are paused and other Sets are not shown")
-	case directoryErr != nil && len(rep.Sets) > 1:
-		unheard = append(unheard, "The directory Set does not answer, so migrations are paused")
-	}
-	for _, err := range v.silent {
-		unheard = append(unheard, err.Error())
-	}
-	v.addProblems(unreachableProblems(unheard))
+	v.explainSilence(rep, directoryErr)
 	return v, nil
 }
 
@@ -141,8 +134,11 @@ func askStores(ctx context.Context, a *app.App, failure error) (*View, error) {
 			listed.Stores = append(listed.Stores, store.Addr)
 		}
 		v.Listed = append(v.Listed, listed)
-		if silent[i] {
-			v.silent = append(v.silent, errSilent(listed))
+		if silent[i] != nil {
+			v.silent = append(v.silent, silent[i])
+			if silent[i].Slow { // The route table's status would show a lost quorum.
+				v.replaceProblems(silenceProblem(silent[i]))
+			}
 		}
 	}
 	if !slices.ContainsFunc(rep.Sets, hasLeader) {
@@ -151,13 +147,9 @@ func askStores(ctx context.Context, a *app.App, failure error) (*View, error) {
 	return v, nil
 }
 
-func errSilent(s *seqpb.SetSummary) error {
-	return fmt.Errorf("set %s: none of its stores (%s) answers", s.Name, strings.Join(s.Stores, ", "))
-}
-
 // list fills in v.Listed. It returns the migrations in progress, or the directory's failure.
 func (v *View) list(ctx context.Context, a *app.App) ([]answers.Move, error) {
-	rep, err := app.AskOnce(ctx, a, a.Servers, outage.SetTimeout, (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
+	rep, err := app.AskOnce(ctx, a, a.Servers, outage.SetTimeout(a), (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
 	if err == nil {
 		v.Listed, v.unassigned = rep.Sets, rep.Unassigned
 		return Moves(ctx, a)
@@ -185,7 +177,7 @@ func (v *View) addListed(ctx context.Context, a *app.App, rep *seqpb.StatusReply
 		return slices.ContainsFunc(rep.Sets, func(have *seqpb.SetStatus) bool { return have.Name == s.Name })
 	})
 	found := make([]*seqpb.SetStatus, len(missing))
-	failures := make([]error, len(missing))
+	failures := make([]*outage.Silence, len(missing))
 	var asked sync.WaitGroup
 	for i, s := range missing {
 		asked.Go(func() { found[i], failures[i] = outage.AskSet(ctx, a, s) })
@@ -194,7 +186,7 @@ func (v *View) addListed(ctx context.Context, a *app.App, rep *seqpb.StatusReply
 	for i, s := range missing {
 		if failures[i] != nil {
 			found[i] = &seqpb.SetStatus{Name: s.Name, Ranges: s.Ranges}
-			v.silent = append(v.silent, fmt.Errorf("%w: %v", errSilent(s), app.OneLine(failures[i])))
+			v.silent = append(v.silent, failures[i])
 		}
 	}
 	rep.Sets = append(rep.Sets, found...)
@@ -215,21 +207,9 @@ func (v *View) addProblems(problems []health.Problem) {
 	}
 }
 
-func unreachableProblems(unheard []string) (problems []health.Problem) {
-	for _, what := range unheard {
-		problems = append(problems, health.Problem{
-			Kind: health.SetUnreachable, Bad: true, What: what,
-			Why: "Without a quorum its keys are not served. Check that a majority of its stores is running and " +
-				"reachable, or follow " + status.QuorumRunbook + ".",
-			Command: "systemctl start seqsvr # or seqsvr run --config seqsvr.yaml; with separate tiers: storesvr",
-		})
-	}
-	return problems
-}
-
 // Moves returns the migrations that have not ended. It tries each server once.
 func Moves(ctx context.Context, a *app.App) (out []answers.Move, err error) {
-	rep, err := app.AskOnce(ctx, a, a.Servers, outage.SetTimeout, (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
+	rep, err := app.AskOnce(ctx, a, a.Servers, outage.SetTimeout(a), (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
 	for _, m := range rep.GetMoves() {
 		if j := answers.MoveOf(m); j.UnderWay() {
 			out = append(out, j)

@@ -67,16 +67,17 @@ func findCause(ctx context.Context, a *app.App) (cause string, certain bool) {
 		return cause, true
 	}
 	direct, silent := AskStores(ctx, a)
-	if rep == nil && servers.storesDown {
-		return lostQuorum(direct.GetSets()), true
-	}
+	// If the server has no status because its stores are down, the silence of a Set is a confirmed outage.
+	confirmed := rep == nil && servers.storesDown
 	var answered []*seqpb.SetStatus
 	var suspected []string
 	for i, set := range direct.GetSets() {
 		switch {
 		case rep != nil && rep.Sets[0].Name == set.Name:
 			// The server has reported that this Set has a leader.
-		case !silent[i]:
+		case silent[i] != nil && silent[i].Slow:
+			suspected = append(suspected, fmt.Sprintf("Set %s %s: %s", set.Name, silent[i].What(), SlowRemedy))
+		case silent[i] == nil || confirmed:
 			answered = append(answered, set)
 		case rep != nil:
 			// The server's answer shows that seqctl has access to administration.
@@ -102,7 +103,7 @@ type serverAnswers struct {
 }
 
 func askServers(ctx context.Context, a *app.App) (answers serverAnswers) {
-	ctx, cancel := context.WithTimeout(ctx, min(a.Timeout, SetTimeout))
+	ctx, cancel := context.WithTimeout(ctx, min(a.Timeout, SetTimeout(a)))
 	defer cancel()
 	var mu sync.Mutex
 	var asked sync.WaitGroup
