@@ -93,6 +93,46 @@ func TestConsoleSummarizesManySets(t *testing.T) {
 	}
 }
 
+// This script changes the large cluster to twenty Sets of one node each, of which one is lost.
+const oneOfTwentyLost = `{
+	const ask = fetch;
+	fetch = async (path, o) => {
+		if (!path.startsWith("v1/status")) return ask(path, o);
+		const s = await (await ask(path, o)).json(), share = 2n ** 64n / 20n;
+		s.sets = s.sets.slice(0, 20).map((set, i) => ({
+			...set, moving: 0, facts: {tolerated_failures: 0}, stores: set.stores.slice(0, 1), allocs: set.allocs.slice(0, 1),
+			ranges: [...set.ranges, ...["chat", "conv"].map(space => space + ":" + share * BigInt(i) + "-" + share * BigInt(i + 1))],
+		}));
+		Object.assign(s.sets[11], {served: false, facts: {}, stores: [{id: "10.100.200.12:7110", role: "follower", silent: true}]});
+		s.advice.push({bad: true, set: "s12", what: "Set s12 has no quorum: 1 of 1 stores are unreachable (10.100.200.12:7110)",
+			why: "Its keys are not served once the leases expire. Start the stores; service resumes when a majority is up. " +
+				"If their data is gone, use seqsvr recover as in \"Two of three stores are lost\" in docs/operate/recovery.md.",
+			command: "systemctl start seqsvr # or seqsvr run --config seqsvr.yaml; with separate tiers: storesvr"});
+		return Response.json(s);
+	};
+}`
+
+func TestConsoleKeepsAnOutageAmongManySetsReadable(t *testing.T) {
+	p := open(t, "#overview", large, oneOfTwentyLost)
+	p.do(chromedp.EmulateViewport(1400, 900))
+	p.sees("#common", "Sets s1, s2, s3, and 16 more tolerate no failure")
+	p.sees(`[data-set="s12"] .stores`, "unreachable")
+	p.sees(`[data-set="s20"] summary`, "5% of conv")
+	for what, script := range map[string]string{
+		"the command is below the explanation": `box(".problem .mend").top >= box(".problem div").bottom`,
+		"a long address has a line of its own": `box(".dead .stores li span").top >= box(".dead .stores li b").bottom`,
+		"no share is cut off":                  `all("#sets summary .small").every(el => el.scrollWidth <= el.clientWidth)`,
+		"the Sets do not repeat the note":      `!all("#sets .note").some(el => el.textContent.includes("tolerates"))`,
+	} {
+		const helpers = `const all = q => [...document.querySelectorAll(q)], box = q => all(q)[0].getBoundingClientRect();`
+		var holds bool
+		if p.do(chromedp.Evaluate("{"+helpers+script+"}", &holds)); !holds {
+			t.Errorf("want that %s", what)
+		}
+	}
+	p.look("many-sets-outage")
+}
+
 // TestMeasureConsoleCPUCosts prints a cluster's CPU usage with and without an open console:
 // FIGURES=1 go test -run Costs -v .
 func TestMeasureConsoleCPUCosts(t *testing.T) {

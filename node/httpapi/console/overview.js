@@ -28,10 +28,28 @@ export function paint() {
   const many = s.sets.length > setsOpen;
   if (many !== $("#sets").classList.contains("many")) {     // of many Sets, what happened tells more than the Sets do
     $("#sets").classList.toggle("many", many);
-    many ? $("#sets").before($("#history")) : $("#sets").after($("#history"));
+    many ? $("#common").before($("#history")) : $("#sets").after($("#history"));
   }
+  put($("#common"), many && manyAreFragile(s.sets) ? describeFragile(s.sets) : "");
   fill($("#sets"), s.sets.map(set => outline(set, many)).join(""));
   paintSets(s.sets, $$("#sets > details"));
+}
+
+/** @typedef {{name: string, facts?: {tolerated_failures?: number}}} SetFacts */
+
+/** @param {SetFacts} set */
+const isFragile = set => set.facts?.tolerated_failures === 0;
+
+/**
+ * A note that more than a few Sets would repeat is shown once, above them.
+ * @param {SetFacts[]} sets
+ */
+const manyAreFragile = sets => sets.filter(isFragile).length > few;
+
+/** @param {SetFacts[]} sets */
+function describeFragile(sets) {
+  const names = sets.filter(isFragile).map(set => set.name);
+  return names.length === sets.length ? "No Set tolerates a failure." : `Sets ${briefList(names)} tolerate no failure.`;
 }
 
 const hasLeader = set => set.stores.some(n => n.role === "leader");
@@ -157,7 +175,7 @@ function paintSet(s, el, i, busiest, follow) {
   put($(".total", el), num(rateOf(s)) + "/s");
   const leader = s.stores.find(n => n.role === "leader");
   put($(".note", el), cluster.stale ? `as of ${clock(cluster.at)}` : !s.served ? "unavailable" : s.moving ? `${s.moving} ${el.open ? "sections are " : ""}moving`
-    : !el.open && s.facts?.tolerated_failures === 0 ? "tolerates no failure" : "");
+    : !el.open && isFragile(s) && !manyAreFragile(cluster.status.sets) ? "tolerates no failure" : "");
   if (!el.open) return;
   fill($(".facts", el), (s.facts?.summary ?? []).map(f => `<div class="${f.warn ? "warn" : ""}"><dt class="small">${esc(f.label)}</dt><dd>${esc(f.text)}</dd></div>`).join(""));
   fill($(".tiers", el), tiers(s, i));
