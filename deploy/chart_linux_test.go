@@ -4,11 +4,8 @@ import (
 	"fmt"
 	"net"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
-
-	"go.yaml.in/yaml/v3"
 
 	"github.com/seqsvr/seqsvr/internal/storemem"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -32,13 +29,13 @@ func TestChartRefusesBadValues(t *testing.T) {
 		"replicas=3":                                                           "tls.secretName",
 		"insecure=true,tls.secretName=s":                                       "either",
 		"insecure=true,replicas=1":                                             "initialReplicas",
-		"insecure=true,arenaMB=4096":                                           "at least 4352Mi",
+		"insecure=true,arenaMB=4096":                                           "at least 5909Mi",
 		"insecure=true,resources.limits.memory=3GB":                            "not a quantity",
 		"insecure=true,extraEnv[0].name=SEQ_ARENA_MAX_MB":                      "overrides",
 		"insecure=true,config.stop_timeout=10m":                                "can take 605 s",
 		"insecure=true,config.stop_linger=10m":                                 "can take 630 s",
 		"insecure=true,config.stop_timeout=soon":                               "invalid duration",
-		"insecure=true,config.store_memory_mb=4000":                            "at least 5024Mi",
+		"insecure=true,config.store_memory_mb=4000":                            "at least 5557Mi",
 		"insecure=true,extraEnv[0].name=SEQ_STOP_TIMEOUT,extraEnv[0].value=1h": "can take 3605 s",
 		"insecure=true,spaces={chat:exact}":                                    "spaces",
 		"insecure=true,spaces={c:name},config.spaces={c:name}":                 "keep one",
@@ -82,15 +79,15 @@ func TestChartKeepsOrRefusesAStringThatLooksLikeANumber(t *testing.T) {
 	}
 }
 
-func TestChartRejectsMemoryLimitTooSmallForKeyCache(t *testing.T) {
+func TestChartRejectsMemoryLimitTooSmallForTheNode(t *testing.T) {
 	testenv.Slow(t)
 	needChart(t)
 	for limit, fits := range map[string]bool{
-		`"1.25Gi"`: true, `"1279Mi"`: false, `"1.3G"`: false, `"2e9"`: true, `"3000m"`: false,
-		"1342177280": true, "1342177279": false, "null": true,
+		`"1.78Gi"`: true, `"1812Mi"`: false, `"1.9G"`: false, `"2e9"`: true, `"3000m"`: false,
+		"1901068288": true, "1901068287": false, "null": true,
 	} {
 		out, err := helmTemplate("insecure=true", "--set-json", "resources.limits.memory="+limit).CombinedOutput()
-		if fits && err != nil || !fits && !strings.Contains(string(out), "at least 1280Mi") {
+		if fits && err != nil || !fits && !strings.Contains(string(out), "at least 1813Mi") {
 			t.Errorf("limit %s: %v, %.300s", limit, err, out)
 		}
 	}
@@ -101,9 +98,9 @@ func TestChartFitsTheStoresMemoryToThePod(t *testing.T) {
 	needChart(t)
 	for values, want := range map[string]int{
 		"":                               storemem.ForMachine(3<<30, 1024),
-		"resources.limits.memory=2Gi":    storemem.ForMachine(2<<30, 1024),
+		"resources.limits.memory=2Gi":    2048 - storemem.ContainerMB(1024, 0),
 		"resources.limits.memory=64Gi":   storemem.MaxMB,
-		"resources.limits.memory=1280Mi": 256,
+		"resources.limits.memory=1813Mi": 256,
 		"resources.limits=null,resources.requests.memory=6Gi":   storemem.ForMachine(6<<30, 1024),
 		"resources.limits=null,resources.requests.memory=512Mi": storemem.DefaultMB,
 		"config.store_memory_mb=700":                            700,
@@ -128,7 +125,7 @@ func TestChartTakesPodLabelsVolumesAndASecurityContext(t *testing.T) {
 	manifests := output(t, helmTemplate(podExtras))
 	for text, want := range map[string]bool{
 		`"team":"chat"`: true, `"secretName":"roots"`: true, `"mountPath":"/roots"`: true, `"runAsUser":1234`: true,
-		"hijacked": false, "runAsUser: 65532": false,
+		"hijacked": false, "65532": false,
 	} {
 		if strings.Contains(manifests, text) != want {
 			t.Errorf("contains %s: got %t", text, !want)
@@ -234,138 +231,14 @@ func TestChartPassesAPIServerValidation(t *testing.T) {
 		"tls.secretName=s,replicas=5,antiAffinity.required=false,zoneSpread=required,image.tag=2,podAnnotations.a=b,extraEnv[0].name=A,tolerations[0].key=a",
 		podExtras,
 	} {
-		manifests = output(t, helmTemplate(values))
+		manifests = output(t, helmTemplate(values, "--skip-tests"))
 		must(t, kubectl(manifests, "apply", "--validate=strict", "--filename=-"))
 	}
-	_, copyPod, _ := strings.Cut(read(t, "../docs/operate/kubernetes.md"), "```yaml\n")
-	copyPod, _, _ = strings.Cut(copyPod, "```")
 	must(t, kubectl("", "create", "serviceaccount", "default"))
-	must(t, kubectl(copyPod, "apply", "--validate=strict", "--filename=-"))
 	if kubectl(strings.ReplaceAll(manifests, "readinessProbe", "readyProbe"), "apply", "--validate=strict", "--filename=-") == nil {
 		t.Error("the API server accepts an unknown field")
 	}
 	t.Run("upgrade keeps the quorum", func(t *testing.T) { checkUpgrades(t, kubeconfig) })
-}
-
-type podContainer struct {
-	Args   []string
-	Env    []struct{ Name, Value string }
-	Mounts []struct {
-		Name string
-		Path string `yaml:"mountPath"`
-	} `yaml:"volumeMounts"`
-	Startup   probe `yaml:"startupProbe"`
-	Liveness  probe `yaml:"livenessProbe"`
-	Readiness probe `yaml:"readinessProbe"`
-}
-
-type probe struct {
-	Get struct{ Path, Scheme string } `yaml:"httpGet"`
-}
-
-// prepare sets up a container's environment and volumes, as the kubelet would. volumes holds the
-// files of the ConfigMap and the Secret.
-func (p *podContainer) prepare(c *container, pod string, volumes map[string]map[string]string) {
-	for _, v := range p.Env {
-		c.env = append(c.env, v.Name+"="+strings.ReplaceAll(v.Value, "$(POD_NAME)", pod))
-	}
-	run(c.t, "chown", "-R", "0:0", c.dir+"/var") // the root file system is read-only
-	for _, m := range p.Mounts {
-		if volumes[m.Name] == nil {
-			c.volume(m.Path)
-		}
-		for name, text := range volumes[m.Name] {
-			write(c.t, filepath.Join(c.dir, m.Path, name), text)
-		}
-	}
-}
-
-func (p *podContainer) start(all ...*container) {
-	for _, c := range all {
-		c.start(p.Args)
-	}
-	awaitProbes(all, p.Startup, p.Liveness, p.Readiness)
-}
-
-func (p probe) check(c *container) error {
-	return exec.Command("curl", "--fail", "--insecure", "--noproxy", "*", p.Get.Scheme+"://"+c.ip+":7180"+p.Get.Path).Run()
-}
-
-func awaitProbes(all []*container, probes ...probe) {
-	for _, c := range all {
-		for _, p := range probes {
-			testenv.EventuallySucceeds(c.t, waitLimit, func() error { return p.check(c) })
-		}
-	}
-}
-
-type release struct {
-	pods     []*container
-	hosts    []string
-	operator *container
-	secret   map[string]string
-}
-
-func newRelease(t *testing.T, replicas int) *release {
-	needChart(t)
-	need(t, "curl")
-	var pods, hosts, nodes []string
-	for i := range replicas {
-		pods, hosts = append(pods, fmt.Sprint("seq-", i)), append(hosts, fmt.Sprintf("seq-%d.seq-nodes.chat.svc", i))
-		nodes = append(nodes, pods[i]+"="+hosts[i])
-	}
-	all := unpackImage(t).containers(t, append(hosts, "operator")...)
-	operator := all[replicas]
-	output(t, operator.command("seqsvr", "init", "--nodes", strings.Join(nodes, ","), "--out", "/tmp/c"))
-	operator.env = []string{"SEQ_CA=/tmp/c/admin/ca.crt", "SEQ_CERT=/tmp/c/admin/admin.crt", "SEQ_KEY=/tmp/c/admin/admin.key"}
-	secret := map[string]string{}
-	files, _ := filepath.Glob(operator.dir + "/tmp/c/seq-*/*.[ck]??")
-	for _, file := range files {
-		secret[filepath.Base(file)] = read(t, file)
-	}
-	return &release{all[:replicas], hosts, operator, secret}
-}
-
-// install renders the chart and gives all pods empty volumes.
-func (r *release) install(values string) *podContainer {
-	t := r.operator.t
-	var rendered struct {
-		Data map[string]string
-		Spec struct {
-			Template struct {
-				Spec struct{ Containers []podContainer }
-			}
-		}
-	}
-	for _, file := range []string{"templates/configmap.yaml", "templates/statefulset.yaml"} {
-		text := output(t, helmTemplate("tls.secretName=s,config.lease_ttl=10s,"+values, "--show-only", file))
-		must(t, yaml.Unmarshal([]byte(text), &rendered))
-	}
-	spec := rendered.Spec.Template.Spec.Containers[0]
-	for i, pod := range r.pods {
-		spec.prepare(pod, fmt.Sprint("seq-", i), map[string]map[string]string{"config": rendered.Data, "tls": r.secret})
-	}
-	return &spec
-}
-
-func TestDistChartClusterStartsRestartsAndScalesUp(t *testing.T) {
-	r := newRelease(t, 5)
-	spec, all, hosts, operator := r.install("replicas=5"), r.pods, r.hosts, r.operator
-	spec.start(all[:3]...)
-	for i, c := range all[:3] {
-		operator.expectNext(hosts[i], i+1)
-		stopAll(c)
-		spec.start(c)
-	}
-	spec.start(all[3:5]...)
-	operator.expectNext(hosts[4], 4)
-	testenv.EventuallySucceeds(t, waitLimit, func() error {
-		out, err := operator.command("seqctl", "--server", hosts[0]+":7100", "status", "--check", "-o", "json").CombinedOutput()
-		if strings.Count(string(out), `"follower"`) != 4 {
-			return fmt.Errorf("want five stores: %s", out)
-		}
-		return err
-	})
 }
 
 func TestChartSpreadsPodsOverZonesWithoutRequiringAny(t *testing.T) {

@@ -36,7 +36,8 @@ jobs:
         run: |
           parts=gate
           if [ "$FULL" = true ]; then
-            parts+=" $(.ci/full --list | xargs)"
+            # The part "kubernetes" needs cgroup v1, which the hosted runners lack.
+            parts+=" $(.ci/full --list | grep -vx kubernetes | xargs)"
           fi
           echo "parts=$(jq --raw-input --compact-output 'split(" ")' <<<"$parts")" >>"$GITHUB_OUTPUT"
 

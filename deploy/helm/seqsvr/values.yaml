@@ -41,9 +41,9 @@ backupURL: ""
 backupSecretName: ""
 serviceAccountName: ""
 
-# Memory for active counters and request IDs. It counts against the memory limit,
-# which must be higher by 256 MiB, or by config.store_memory_mb if that is set.
-# Otherwise the chart derives store_memory_mb from the limit, or else from the request.
+# Memory for active counters and request IDs. The memory limit must hold 4/3 of it,
+# 192 MiB more, and config.store_memory_mb or at least 256 MiB for the store.
+# By default, the chart derives store_memory_mb from the limit, or else from the request.
 arenaMB: 1024
 # No CPU limit: throttling delays lease renewals.
 resources:

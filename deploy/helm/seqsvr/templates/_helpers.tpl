@@ -39,9 +39,26 @@ seqsvr/first-release: {{ .Values.firstRelease | default .Release.Name | quote }}
 {{- ternary (int64 $value) $value (kindIs "float64" $value) }}
 {{- end }}
 
+{{- define "seqsvr.image" -}}
+{{ printf "%s:%v" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+{{- end }}
+
+{{- define "seqsvr.podSecurityContext" -}}
+{{- $default := dict "runAsNonRoot" true "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532 "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- .Values.podSecurityContext | default $default | toJson }}
+{{- end }}
+
 {{/*
-The server's default store_memory_mb for the pod's memory, but never more than the limit leaves beside
-the arena. The server cannot see a request, and would budget a third of the machine.
+The MiB that a pod needs beside its store: the arena, a third as much for its indexes, and 192 for
+connections, requests and the kernel. It repeats the server's rule, storemem.ContainerMB.
+*/}}
+{{- define "seqsvr.besideStoreMB" -}}
+{{ add .Values.arenaMB (div .Values.arenaMB 3) 192 }}
+{{- end }}
+
+{{/*
+The server's default store_memory_mb for the pod's memory, but never more than the limit leaves for
+the store. The server cannot see a request, and would budget a third of the machine.
 */}}
 {{- define "seqsvr.storeMemoryMB" -}}
 {{- $limit := ((.Values.resources).limits).memory }}
@@ -49,7 +66,7 @@ the arena. The server cannot see a request, and would budget a third of the mach
   {{- $total := include "seqsvr.mebibytes" . | int64 }}
   {{- $left := sub $total $.Values.arenaMB }}
   {{- $mb := min (div $total 3) (div (mul $left 2) 3) 16384 | max 400 }}
-  {{- ternary $mb (min $mb $left) (empty $limit) }}
+  {{- ternary $mb (min $mb (sub $total (include "seqsvr.besideStoreMB" $))) (empty $limit) }}
 {{- end }}
 {{- end }}
 
@@ -108,10 +125,10 @@ disruption budgets do not apply to it. So refuse an upgrade that could take the 
   {{- fail "replicas is below initialReplicas, and bootstrap waits for all initial pods: set both for a single node" }}
 {{- end }}
 {{- with ((.Values.resources).limits).memory }}
-  {{- $process := max 256 (include "seqsvr.setting" (list $ "store_memory_mb" 0)) }}
-  {{- $needed := add $.Values.arenaMB $process }}
+  {{- $store := max 256 (include "seqsvr.setting" (list $ "store_memory_mb" 0)) }}
+  {{- $needed := add (include "seqsvr.besideStoreMB" $) $store }}
   {{- if lt (include "seqsvr.mebibytes" . | int64) $needed }}
-    {{- fail (printf "resources.limits.memory is %v, but arenaMB and %d MiB for the process need at least %dMi: raise the limit, or lower arenaMB or store_memory_mb" . $process $needed) }}
+    {{- fail (printf "resources.limits.memory is %v, but a pod with this arenaMB and %d MiB for the store needs at least %dMi: raise the limit, or lower arenaMB or store_memory_mb" . $store $needed) }}
   {{- end }}
 {{- end }}
 {{- $stop := include "seqsvr.stopDelay" . }}

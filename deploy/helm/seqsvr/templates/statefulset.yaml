@@ -57,20 +57,10 @@ spec:
           {{- end }}
           labelSelector: {{ toJson $apart.labelSelector }}
       {{- end }}
-      {{- with .Values.podSecurityContext }}
-      securityContext: {{ toJson . }}
-      {{- else }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-      {{- end }}
+      securityContext: {{ include "seqsvr.podSecurityContext" . }}
       containers:
         - name: seqsvr
-          image: {{ printf "%s:%v" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          image: {{ include "seqsvr.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [run]
           env:
