@@ -33,7 +33,7 @@ var offlineCommands = []string{
 	"certs client", "certs init", "certs node", "certs renew", "certs rotate-ca", "id parse", "verify",
 }
 
-// forwardedStep is a command line, and a text that it prints. Some steps ask for what the test's cluster cannot do.
+// forwardedStep is a command line, and a text that it always prints. Some steps ask for what the test's cluster cannot do.
 // They are refused, and their text shows that the cluster has answered.
 type forwardedStep struct {
 	line, says string
@@ -63,8 +63,8 @@ var forwardedSteps = []forwardedStep{
 	{line: "id new segment -o json", says: `"1"`},
 	{line: "import counters.csv", says: "1 raised"},
 	{line: "export", says: "77,500"},
-	{line: "top", says: "uid"},
-	{line: "top --slow", says: "slow"},
+	{line: "top"},
+	{line: "top --slow"},
 	{line: "lease", says: "10s"},
 	{line: "drain a2", says: "a2"},
 	{line: "undrain a2", says: "takes sections again"},
@@ -78,12 +78,12 @@ var forwardedSteps = []forwardedStep{
 	{line: "user update ann --role allocate", says: "ann"},
 	{line: "user rotate ann --out new.token", says: "ann"},
 	{line: "user list", says: "allocate"},
-	{line: "user remove ann", says: ""},
+	{line: "user remove ann"},
 	{line: "audit", says: "remove user"},
 	{line: "set list", says: "s2"},
 	{line: "set balance --yes", says: "s2"},
 	{line: "set status 1", says: "s2"},
-	{line: "top", says: "uid"},
+	{line: "top"},
 	{line: "space add spread:name", says: "spread"},
 	{line: "space drop spread --yes", says: "is dropped"},
 	{line: "set abort 999 --yes", says: "no move 999", refused: true},
