@@ -15,7 +15,7 @@ import (
 // limit, the garbage collector lets the heap grow to twice its live size. arenaMB is 0 for the default, and storeMB is 0
 // if the process has no store.
 func LimitRuntime(arenaMB, storeMB int, log *zap.Logger) {
-	container, _ := cgroup.MemoryLimit() // Checking the configuration has warned of a limit that cannot be read.
+	container, _ := cgroup.MemoryLimit() // If the limit cannot be read, the runtime keeps its default.
 	if container == 0 || os.Getenv("GOMEMLIMIT") != "" {
 		return
 	}
