@@ -37,8 +37,8 @@ func (a *App) reach(ctx context.Context) ([]string, error) {
 		}
 		return err == nil
 	}
-	for {
-		servers := a.workingFirst(ctx, a.Servers, a.firstPatience(), connects)
+	for patience := a.firstPatience(); ; patience *= 2 {
+		servers := a.workingFirst(ctx, a.Servers, patience, connects)
 		if len(results) == 0 { // There was nothing to choose from.
 			_ = slices.ContainsFunc(servers, func(addr string) bool { return connects(ctx, addr) })
 		}
@@ -56,7 +56,7 @@ func (a *App) reach(ctx context.Context) ([]string, error) {
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return nil, errInterrupted
 		}
-		// A search gives up after a few seconds, but the command's timeout may allow another.
+		// A search gives up after a few seconds, but the command's timeout may allow a longer one.
 		gaveUp := slices.ContainsFunc(failures, wasCutShort)
 		if !gaveUp || expired(ctx) {
 			return nil, a.unreached(failures)

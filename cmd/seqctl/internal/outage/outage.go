@@ -13,6 +13,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/limits"
 	"github.com/seqsvr/seqsvr/internal/brief"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
@@ -37,6 +38,9 @@ func Explain(ctx context.Context, a *app.App, err error) error {
 	if cli.ExitCode(err) != cli.ExitFailed || refused || !a.Contacted() || ctx.Err() != nil {
 		return err
 	}
+	// The command may have used up its timeout, so a long one must not lengthen these questions too.
+	defer func(given time.Duration) { a.Timeout = given }(a.Timeout)
+	a.Timeout = min(a.Timeout, limits.DefaultTimeout)
 	cause, certain := findCause(ctx, a)
 	if cause == "" {
 		return err
