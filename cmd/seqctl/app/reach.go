@@ -21,15 +21,22 @@ import (
 
 // reach fails unless a server accepts a connection. It thus detects a stopped cluster at once, which a call would
 // retry until its timeout. It returns the addresses in the order that the search has found.
-func (a *App) reach(ctx context.Context) ([]string, error) {
+func (a *App) reach(ctx context.Context) ([]string, error) { return a.reachBy(ctx, tryConnection) }
+
+func tryConnection(ctx context.Context, addr string) error {
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+	if err == nil {
+		conn.Close()
+	}
+	return err
+}
+
+func (a *App) reachBy(ctx context.Context, try func(ctx context.Context, addr string) error) ([]string, error) {
 	var mu sync.Mutex
 	// results has the outcome of the latest attempt at each address.
 	results := map[string]error{}
 	connects := func(ctx context.Context, addr string) bool {
-		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-		if err == nil {
-			conn.Close()
-		}
+		err := try(ctx, addr)
 		mu.Lock()
 		defer mu.Unlock()
 		if earlier, tried := results[addr]; !tried || earlier != nil { // An address may be listed twice.

@@ -105,3 +105,23 @@ func TestShortTimeoutDoesNotPassOverADistantNode(t *testing.T) {
 		}
 	})
 }
+
+func TestLongTimeoutReachesServersThatConnectSlowly(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		a := New(io.Discard, io.Discard)
+		a.Servers, a.Timeout = nodes("distant", 3), time.Minute
+		ctx, cancel := context.WithTimeout(t.Context(), a.Timeout)
+		defer cancel()
+		_, err := a.reachBy(ctx, func(ctx context.Context, _ string) error {
+			select {
+			case <-time.After(8 * time.Second):
+				return nil
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
