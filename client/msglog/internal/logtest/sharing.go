@@ -59,10 +59,22 @@ func (b *batches) fewTransactions() {
 	if b.d.Dialect == msglog.SQLite {
 		appends, want = 64, 1 // No more are admitted at once.
 	}
+	// The calls use one log that has checked its table. Otherwise each would connect for a check of its own,
+	// and together they could exceed the server's limit of connections.
+	log := b.log(allocFunc(func(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
+		return client.Result{First: 1, Count: 1}, nil
+	}))
+	b.stored(b.startWith(log, "first", "a", nil))
+	before := b.counted.transactions.begun()
 	var calls []*call
-	b.together(appends, func() { calls = b.startQuiet(appends) })
+	b.together(appends, func() {
+		for i := range appends {
+			id := fmt.Sprint("m", i)
+			calls = append(calls, b.startWith(log, i, id, []byte(id)))
+		}
+	})
 	b.stored(calls...)
-	if n := b.counted.transactions.begun(); n != want {
+	if n := b.counted.transactions.begun() - before; n != want {
 		b.Errorf("%d appends took %d transactions, want %d", appends, n, want)
 	}
 }
