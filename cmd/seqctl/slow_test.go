@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs/certstest"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -30,7 +31,7 @@ func slowLink(t *testing.T, target string, delay time.Duration) string {
 	proxy := tcpproxy.Listen(t, "127.0.0.1")
 	proxy.Serve(func(c net.Conn) {
 		proxy.Forward(c, target, nil, func(data []byte) ([]byte, bool) {
-			time.Sleep(delay)
+			notify.Pause(t.Context(), delay) // No goroutine may outlive the test.
 			return data, true
 		})
 	})
@@ -65,6 +66,15 @@ func TestLongerTimeoutWaitsForASlowSet(t *testing.T) {
 	if out := statusBesideSet(t, "50s", store); strings.Contains(out, "\n! ") || !strings.Contains(out, "set s2 ") {
 		t.Error(out)
 	}
+}
+
+// A tunnel and a request to the second Set's store take longer than the default limit for a Set.
+func TestLongerTimeoutLetsTopFindASlowSet(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	c := cluster.StartFor(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 1})
+	link := slowLink(t, c.Endpoints().RPC, 1100*time.Millisecond)
+	expectOutput(t, link, "top --relay always --timeout 2m", 0, "no requests")
 }
 
 // The stores hang, so the server's node has a route table but no status.

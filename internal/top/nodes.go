@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// storesTimeout bounds the wait for a Set's stores, so that a dead Set does not hide the others.
-const storesTimeout = 2 * time.Second
+// StoresTimeout is the usual wait for a Set's stores. It is short, so that a dead Set does not hide the others.
+const StoresTimeout = 2 * time.Second
 
 // Ask sends a status request to the node at addr.
 type Ask func(ctx context.Context, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error)
@@ -28,12 +28,13 @@ type Nodes struct {
 // FindNodes returns the AllocSvrs of the given Sets, which come from a route table. Such a table
 // is current only for the Set of the node that it came from, so with several Sets it asks their stores.
 // Only the stores know the lost nodes, so withLost makes it ask the stores of a single Set too.
-func FindNodes(ctx context.Context, sets []*seqpb.SetStatus, ask Ask, withLost bool) Nodes {
+// Each Set's stores must answer within the given time.
+func FindNodes(ctx context.Context, sets []*seqpb.SetStatus, ask Ask, withLost bool, within time.Duration) Nodes {
 	views := slices.Clone(sets)
 	if len(sets) > 1 || withLost {
 		var asked sync.WaitGroup
 		for i, set := range sets {
-			asked.Go(func() { views[i] = currentView(ctx, set, ask) })
+			asked.Go(func() { views[i] = currentView(ctx, set, ask, within) })
 		}
 		asked.Wait()
 	}
@@ -54,8 +55,8 @@ func FindNodes(ctx context.Context, sets []*seqpb.SetStatus, ask Ask, withLost b
 
 // currentView returns the AllocSvrs that the Set's first store to answer knows, or else those of the
 // route table. Its field Allocs is nil if it has learned nothing.
-func currentView(ctx context.Context, set *seqpb.SetStatus, ask Ask) *seqpb.SetStatus {
-	ctx, cancel := context.WithTimeout(ctx, storesTimeout)
+func currentView(ctx context.Context, set *seqpb.SetStatus, ask Ask, within time.Duration) *seqpb.SetStatus {
+	ctx, cancel := context.WithTimeout(ctx, within)
 	var asked sync.WaitGroup
 	defer asked.Wait()
 	defer cancel()

@@ -166,7 +166,7 @@ func TestNodesOfAllSetsAreAskedOrNamedAsMissing(t *testing.T) {
 		{Name: "s2", Stores: stores("down"), Allocs: []*seqpb.AllocStatus{{Id: "a3", Addr: "down"}}},
 		{Name: "s3", Stores: stores("down")},
 		{Name: "s4", Stores: stores("idle store")},
-	}, ask, false), askTop, DefaultRows)
+	}, ask, false, StoresTimeout), askTop, DefaultRows)
 	want := []Missing{{"Set s3", "none of its AllocSvrs is known"}, {"a2", "its release takes no samples"}, {"a3", "no route"}}
 	if !slices.Equal(r.Missing, want) || len(r.Users) != 1 || !slices.Equal(r.Lost, []string{"a4"}) {
 		t.Errorf("%+v", r)

@@ -24,7 +24,7 @@ func (a *API) busiest(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return notAllocated(err)
 	}
-	nodes := top.FindNodes(ctx, setsOf(c.Routes()), a.askStatus, true)
+	nodes := top.FindNodes(ctx, setsOf(c.Routes()), a.askStatus, true, top.StoresTimeout)
 	return writeJSON(w, top.Gather(ctx, nodes, a.askTop, rows))
 }
 

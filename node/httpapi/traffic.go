@@ -52,7 +52,7 @@ func (a *API) recentTraffic(w http.ResponseWriter, r *http.Request) error {
 func (a *API) gatherTraffic(ctx context.Context, routes *router.Table) *trafficReply {
 	now := time.Now()
 	reply := &trafficReply{TimeMS: now.UnixMilli(), WindowMS: traffic.Retention.Milliseconds(), Missing: []string{}}
-	nodes := top.FindNodes(ctx, setsOf(routes), a.askStatus, false)
+	nodes := top.FindNodes(ctx, setsOf(routes), a.askStatus, false, top.StoresTimeout)
 	for _, set := range nodes.UnknownSets {
 		reply.Missing = append(reply.Missing, "Set "+set)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/limits"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/top"
 	"github.com/seqsvr/seqsvr/node/health"
@@ -62,7 +63,8 @@ func showTop(ctx context.Context, a *app.App, routes *client.Table, rows int, sl
 	for _, set := range routes.Sets {
 		sets = append(sets, health.FromRoutes(set))
 	}
-	nodes := top.FindNodes(ctx, sets, ask, slow || a.JSON()) // The JSON form always has the slow requests.
+	withLost := slow || a.JSON() // The JSON form always has the slow requests.
+	nodes := top.FindNodes(ctx, sets, ask, withLost, limits.Stretch(top.StoresTimeout, a.Timeout))
 	if len(nodes.Names) == 0 {
 		return errors.New("no AllocSvr is running: see seqctl status")
 	}
