@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -49,6 +50,11 @@ func TestGeneratedCertificatesSecureACluster(t *testing.T) {
 		t.Errorf("without TLS: %d %s %s", code, out, errs)
 	}
 	expectRun(t, server, "", "--timeout 2s status", 1, "pass --ca, or load the file admin/env")
+	expectRun(t, server, "", "user add alice --role admin "+strings.Join(alice, " "), 0)
+	testenv.Eventually(t, time.Minute, "a refused relay to advise a login", func() bool {
+		_, _, errs := ctl(server, "--timeout", "500ms", "--relay", "always", "status", "--ca", at("ca.crt"))
+		return strings.Contains(errs, "relay through") && strings.Contains(errs, "--token-file")
+	})
 	plain := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC
 	expectRun(t, plain, "", "--timeout 2s status --ca "+at("ca.crt"), 1, "leave out --ca")
 }

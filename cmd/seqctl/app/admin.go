@@ -213,6 +213,8 @@ func notSentRemedy(cause string) string {
 	switch {
 	case strings.Contains(cause, "certificate"):
 		return "check --server, and that --ca, --cert and --key are the cluster's current files"
+	case strings.Contains(cause, "needs a login"), strings.Contains(cause, "match no user"): // A relay has refused.
+		return loginRemedy
 	case strings.Contains(cause, "requires TLS"):
 		return "if the cluster has TLS, pass --ca, or load the file admin/env that seqsvr init wrote"
 	case strings.Contains(cause, "tls with"):
