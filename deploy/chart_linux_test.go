@@ -101,10 +101,11 @@ func TestChartFitsTheStoresMemoryToThePod(t *testing.T) {
 		"resources.limits.memory=2Gi":    2048 - storemem.ContainerMB(1024, 0),
 		"resources.limits.memory=64Gi":   storemem.MaxMB,
 		"resources.limits.memory=1813Mi": 256,
-		"resources.limits=null,resources.requests.memory=6Gi":   storemem.ForMachine(6<<30, 1024),
-		"resources.limits=null,resources.requests.memory=512Mi": storemem.DefaultMB,
-		"config.store_memory_mb=700":                            700,
-		"resources=null":                                        0,
+		"resources.limits=null,resources.requests.memory=6Gi":     storemem.ForMachine(6<<30, 1024),
+		"resources.limits=null,resources.requests.memory=512Mi":   storemem.DefaultMB,
+		"config.store_memory_mb=700":                              700,
+		"resources.limits.memory=1813Mi,config.store_memory_mb=0": 256,
+		"resources=null": 0,
 	} {
 		got := 0
 		if _, rest, set := strings.Cut(output(t, helmTemplate("insecure=true,"+values)), " store_memory_mb: "); set {

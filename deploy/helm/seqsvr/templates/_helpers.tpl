@@ -147,7 +147,10 @@ disruption budgets do not apply to it. So refuse an upgrade that could take the 
 {{- $config := dict "data" "/var/lib/seqsvr/data/node" "backup_dir" "/var/lib/seqsvr/backups/node" "arena_max_mb" (int .Values.arenaMB) "log_format" "json" }}
 {{- $config = merge $config (ternary (dict "insecure" true) (dict "tls_dir" "/etc/seqsvr-tls" "initial_admin" "admin") .Values.insecure) }}
 {{- if not (include "seqsvr.hasSleepAction" .) }}{{ $_ := set $config "stop_linger" (print (include "seqsvr.stopDelay" .) "s") }}{{ end }}
-{{- if not (include "seqsvr.setting" (list $ "store_memory_mb" "")) }}
+{{- $given := .Values.config }}
+{{- /* 0 asks for the default, and the server's own default could exceed what the limit leaves. */}}
+{{- if has (include "seqsvr.setting" (list $ "store_memory_mb" "")) (list "" "0") }}
+  {{- $given = omit $given "store_memory_mb" }}
   {{- with include "seqsvr.storeMemoryMB" . }}{{ $_ := set $config "store_memory_mb" (int .) }}{{ end }}
 {{- end }}
 {{- with .Values.backupURL }}
@@ -160,5 +163,5 @@ disruption budgets do not apply to it. So refuse an upgrade that could take the 
 {{- end }}
 {{- /* The server already accepts the Service's other names. */}}
 {{- $hosts := prepend (.Values.config.http_allowed_hosts | default list) (printf "%s.%s" .Release.Name .Release.Namespace) }}
-{{- mergeOverwrite $config .Values.config (dict "http_allowed_hosts" $hosts) | toYaml }}
+{{- mergeOverwrite $config $given (dict "http_allowed_hosts" $hosts) | toYaml }}
 {{- end }}
