@@ -57,7 +57,9 @@ func PgBouncer(t testing.TB, driver, serverPort string) (port string) {
 func MariaDB(t testing.TB, driver string) string {
 	s := newServer(t, "mariadbd", "/usr/sbin")
 	source := "unix(" + s.dir + "/socket)/"
-	s.serve(syscall.SIGKILL, "mariadbd", "--no-defaults", "--datadir="+s.dir, "--socket="+s.dir+"/socket", "--skip-networking", "--skip-grant-tables", "--innodb-log-file-size=8M")
+	// A server that starts deletes the temporary tables in its tmpdir, which can crash another server that uses them.
+	s.serve(syscall.SIGKILL, "mariadbd", "--no-defaults", "--datadir="+s.dir, "--tmpdir="+s.dir, "--socket="+s.dir+"/socket",
+		"--skip-networking", "--skip-grant-tables", "--innodb-log-file-size=8M")
 	s.await(driver, source, "CREATE DATABASE IF NOT EXISTS test")
 	return source + "test"
 }

@@ -23,18 +23,32 @@ const isolatingTransactions = 17
 func (b *batches) beside(start func() *call) (c *call) {
 	b.Helper()
 	var others []*call
-	b.together(64, func() { others, c = b.startQuiet(63), start() })
+	b.together(64, func() {
+		// As the first member, it goes alone while most of the others are still being written.
+		c = start()
+		b.awaitMembers(1)
+		others = b.startQuiet(63)
+	})
 	b.stored(others...)
 	return c
 }
 
+// enclose stores a row directly before and after a conversation. When InnoDB finds a duplicate key, it can also lock
+// the gaps beside it. A neighbor in such a gap is repeated, and the number of transactions would depend on timing.
+func (b *batches) enclose(room string) {
+	b.insertVoid(room[:len(room)-1], 1, 1)
+	b.insertVoid(room+"z", 1, 1)
+}
+
 func (b *batches) duplicate() {
+	b.enclose("old")
 	b.stored(b.start("old", "a", 1))
 	b.returns(b.beside(func() *call { return b.start("old", "a", 1) }), msglog.Receipt{Seq: 1, Duplicate: true})
 	b.tookTransactions(1 + isolatingTransactions)
 }
 
 func (b *batches) conflict() {
+	b.enclose("old")
 	b.stored(b.start("old", "a", 1))
 	c := b.beside(func() *call { return b.startWith(b.log(&script{2}), "old", "a", []byte("other")) })
 	b.returns(c, msglog.Receipt{Seq: 1, Duplicate: true, Conflict: true})
@@ -53,6 +67,7 @@ func (b *batches) doubledID() {
 }
 
 func (b *batches) voidedNumber() {
+	b.enclose("late")
 	b.insertVoid("late", 1, 1)
 	b.returns(b.beside(func() *call { return b.start("late", "a", 1, 2) }), msglog.Receipt{Seq: 2})
 	b.tookTransactions(1 + isolatingTransactions)
