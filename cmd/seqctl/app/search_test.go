@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -113,12 +114,8 @@ func TestLongTimeoutReachesServersThatConnectSlowly(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), a.Timeout)
 		defer cancel()
 		_, err := a.reachBy(ctx, func(ctx context.Context, _ string) error {
-			select {
-			case <-time.After(8 * time.Second):
-				return nil
-			case <-ctx.Done():
-				return ctx.Err()
-			}
+			notify.Pause(ctx, 8*time.Second)
+			return ctx.Err()
 		})
 		if err != nil {
 			t.Error(err)

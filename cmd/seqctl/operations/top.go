@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/limits"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/top"
 	"github.com/seqsvr/seqsvr/node/health"
@@ -64,7 +64,7 @@ func showTop(ctx context.Context, a *app.App, routes *client.Table, rows int, sl
 		sets = append(sets, health.FromRoutes(set))
 	}
 	withLost := slow || a.JSON() // The JSON form always has the slow requests.
-	nodes := top.FindNodes(ctx, sets, ask, withLost, limits.Stretch(top.StoresTimeout, a.Timeout))
+	nodes := top.FindNodes(ctx, sets, ask, withLost, outage.SetTimeout(a))
 	if len(nodes.Names) == 0 {
 		return errors.New("no AllocSvr is running: see seqctl status")
 	}
