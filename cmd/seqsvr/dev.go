@@ -59,7 +59,7 @@ func devCommand() *cobra.Command {
 		Long: `Run a real cluster in this process: StoreSvrs on Raft with real files, AllocSvrs,
 and real TCP between them on loopback. For development, demonstrations and tests.
 
-It has the default spaces uid and conv; --chat adds the exact space chat.
+It has the ordinary space uid and the exact space conv; --chat adds the exact space chat.
 Without --data the state is in a temporary directory that is removed at exit.
 A line "ready listen=… redis=… http=…" on stdout says that it serves.`,
 		Example: `  seqsvr dev
@@ -86,7 +86,7 @@ A line "ready listen=… redis=… http=…" on stdout says that it serves.`,
 	fs.StringVar(&f.redis, "redis", "127.0.0.1:7379", "HOST:PORT for Redis clients; empty for none")
 	fs.StringVar(&f.http, "http", "127.0.0.1:7180", "HOST:PORT for the HTTP API, console, metrics and health checks; empty for none")
 	fs.StringSliceVar(&f.redisDatabases, "redis-databases", nil, rediskey.SettingHelp)
-	fs.StringSliceVar(&f.spaces, "spaces", spaceconf.Texts(terms.DefaultSpaces()), spaceconf.Help)
+	fs.StringSliceVar(&f.spaces, "spaces", spaceconf.Texts(spaceconf.Default()), spaceconf.Help)
 	fs.BoolVar(&f.chat, "chat", false, "give a new cluster the exact space chat, which the manual's examples use")
 	fs.IntVar(&f.stores, "stores", 3, "number of StoreSvrs of each Set")
 	fs.IntVar(&f.allocs, "allocs", 2, "number of AllocSvrs of each Set")

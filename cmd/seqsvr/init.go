@@ -105,7 +105,7 @@ Existing folders are never overwritten.`,
 	fs.StringVar(&p.cluster, "cluster", config.DefaultCluster, "name of the cluster")
 	fs.StringSliceVar(&p.hosts, "hosts", nil, "more names or IP addresses for all node certificates, such as a load balancer's")
 	fs.StringSliceVar(&p.join, "join", nil, "add the nodes to the cluster that runs on these hosts, using the certificate authority in --out, and by default the first run's --data and --hosts")
-	fs.StringSliceVar(&p.spaces, "spaces", nil, spaceconf.Help+" (default "+strings.Join(spaceconf.Texts(terms.DefaultSpaces()), ",")+")")
+	fs.StringSliceVar(&p.spaces, "spaces", nil, spaceconf.Help+" (default "+strings.Join(spaceconf.Texts(spaceconf.Default()), ",")+")")
 	fs.BoolVar(&chat, "chat", false, "add the exact space chat, for conversations, to the default spaces; uid is for inboxes")
 	fs.IntVar(&p.days, "days", 365, "validity of the node and admin certificates")
 	fs.StringVar(&p.set, "set", "", "name of a further Set of the cluster in --out: the nodes form it or, with --join, join it")

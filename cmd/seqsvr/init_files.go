@@ -169,7 +169,7 @@ func (p *initPlan) residentSpaces() []string {
 	if !p.newCluster() {
 		return p.resident
 	}
-	spaces := terms.DefaultSpaces()
+	spaces := spaceconf.Default()
 	if p.spaces != nil {
 		spaces, _ = spaceconf.Parse(p.spaces) // check has validated them
 	}

@@ -95,7 +95,7 @@ func TestInitChatSetsUpConversationsAndInboxes(t *testing.T) {
 	expect(t, 2, "init --chat --spaces uid:uid --nodes n1=seq-0.invalid --out d", "cannot be combined")
 	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out c")
 	for _, node := range []string{"n1", "n2"} {
-		expect(t, 0, "run --check-config --config c/"+node+"/seqsvr.yaml", "chat:name:exact", "conv:name", "uid:resident=true")
+		expect(t, 0, "run --check-config --config c/"+node+"/seqsvr.yaml", "chat:name:exact", "conv:name:exact", "uid:resident=true")
 	}
 }
 

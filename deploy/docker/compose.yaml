@@ -17,7 +17,7 @@ x-settings: &settings
   SEQ_DATA: /var/lib/seqsvr/data
   SEQ_INSECURE: "true"
   # chat is for conversations, and uid for inboxes. This applies only to empty volumes.
-  SEQ_SPACES: uid:uid,conv:name,chat:name:exact
+  SEQ_SPACES: uid:uid,conv:name:exact,chat:name:exact
 
 services:
   n1:

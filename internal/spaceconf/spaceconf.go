@@ -66,21 +66,30 @@ func Texts(spaces []terms.Space) []string {
 	return texts
 }
 
+// Default returns the spaces of a new cluster whose configuration lists none. The space conv is exact,
+// because it gets the names of callers who choose no space, and a Redis reply cannot declare a gap.
+func Default() []terms.Space {
+	spaces := terms.DefaultSpaces()
+	spaces[1].Exact = true
+	return spaces
+}
+
 // Development returns the spaces of seqsvr dev --chat: the default ones, and an exact one for
 // conversations. It is not among the defaults because the position of a space is its Redis
 // database, which a new default would shift for all spaces that are added or restored later.
 func Development() []terms.Space {
-	return append(terms.DefaultSpaces(), terms.Space{ID: 3, Name: "chat", Kind: terms.KindName, Exact: true})
+	return append(Default(), terms.Space{ID: 3, Name: "chat", Kind: terms.KindName, Exact: true})
 }
 
 // Unmet describes, with a remedy, the first space that is declared exact but is ordinary or missing
 // in the cluster. It returns "" if there is none. A declaration without ":exact" says nothing about
-// the mode, because seqctl may have switched the space.
+// the mode, because seqctl may have switched the space. Neither does the declaration of conv: the
+// default and every shipped list declare it exact, also to a cluster or backup in which it is ordinary.
 func Unmet(declared, cluster []terms.Space) string {
 	for _, want := range declared {
 		have, exists := named(cluster, want.Name)
 		switch {
-		case !want.Exact || have.Exact:
+		case !want.Exact || have.Exact || exists && want.Name == terms.GeneratorSpace:
 		case exists:
 			return fmt.Sprintf("%s is declared exact, but is ordinary: run seqctl space set %[1]s --exact, or change the spaces setting", want.Name)
 		default:

@@ -17,6 +17,12 @@ func TestSettingRoundTrips(t *testing.T) {
 	}
 }
 
+func TestConvIsExactByDefault(t *testing.T) {
+	if got, want := Texts(Default()), []string{"uid:uid:4294967295", "conv:name:exact"}; !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+}
+
 func TestBadDeclarationsAreRefused(t *testing.T) {
 	for text, want := range map[string]string{
 		"chat:exact":                "NAME:name",
@@ -43,6 +49,7 @@ func TestOnlyExactDeclarationsCanBeUnmet(t *testing.T) {
 		{exact, exact, ""},
 		{ordinary, exact, ""},
 		{ordinary, terms.DefaultSpaces(), ""},
+		{Default(), terms.DefaultSpaces(), ""},
 		{exact, ordinary, "chat is declared exact, but is ordinary: run seqctl space set chat --exact, or change the spaces setting"},
 		{exact, terms.DefaultSpaces(), "chat is declared exact, but does not exist: run seqctl space add chat:name --exact"},
 	} {

@@ -222,7 +222,8 @@ const DefaultSpace = "uid"
 // GeneratorSpace holds the ID generators' counters, unless a caller names another space.
 const GeneratorSpace = "conv"
 
-// DefaultSpaces returns the spaces of a cluster whose configuration lists none.
+// DefaultSpaces returns the layout of the spaces uid and conv, both ordinary. The default of the spaces
+// setting is spaceconf.Default, in which conv is exact.
 func DefaultSpaces() []Space {
 	return []Space{
 		{ID: 1, Name: DefaultSpace, Kind: KindUID, MaxUID: DefaultMaxUID},

@@ -188,6 +188,7 @@ func (p *Processes) newStore(id, set string) (*Process, error) {
 	m.RPCAddr, m.RaftAddr, m.HTTPAddr = addrs[0], addrs[1], addrs[2]
 	s := m.settings
 	s["set"], s["data"] = set, m.DataDir
+	s["spaces"] = "[uid:uid, conv:name]" // Both are ordinary, as in a Cluster, until a test switches one.
 	if set != setName(0) {
 		s["directory"] = "[" + strings.Join(p.StoreAddrs(), ", ") + "]"
 	}

@@ -73,7 +73,7 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&c.FreezeTimeout, "freeze-timeout", sets.FreezeTimeoutDefault, "how long a migration chunk may stay frozen before this Set serves it again")
 	fs.IntVar(&c.PartKeys, "part-keys", sets.PartKeysDefault, "approximate number of keys per migration chunk")
 	fs.Uint32Var(&c.Sections, "sections", storesvr.DefaultSections, "number of sections, fixed at bootstrap")
-	fs.StringSliceVar(&c.Spaces, "spaces", spaceconf.Texts(terms.DefaultSpaces()), spaceconf.Help)
+	fs.StringSliceVar(&c.Spaces, "spaces", spaceconf.Texts(spaceconf.Default()), spaceconf.Help)
 	fs.DurationVar(&c.LeaseTTL, "lease-ttl", lease.DefaultTTL, "how long an AllocSvr may serve without hearing from the leader")
 	fs.DurationVar(&c.RaftTimeout, "raft-timeout", storesvr.DefaultRaftTimeout, "Raft election timeout; at most a fifth of lease_ttl, which also caps the default")
 	fs.DurationVar(&c.StopTimeout, "stop-timeout", 10*time.Second, "how long a shutdown may go on without progress")

@@ -122,7 +122,8 @@ func startClusterIn(t *testing.T, dir, bin string, size int, firstGroup uint32, 
 		}
 		c.nodes, list = append(c.nodes, n), append(list, n.name+"="+n.host+":"+rpcPort)
 	}
-	output(t, nil, bin+"/seqsvr", "init", "--nodes", strings.Join(list, ","), "--hosts", sharedName, "--data", "data", "--out", c.dir)
+	output(t, nil, bin+"/seqsvr", "init", "--nodes", strings.Join(list, ","), "--hosts", sharedName, "--data", "data", "--out", c.dir,
+		"--spaces", "uid:uid,conv:name") // The suite uses conv as its ordinary space.
 	c.web = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{TLSClientConfig: c.tls(), DisableKeepAlives: true}}
 	t.Cleanup(c.stop)
 	for _, n := range c.nodes {

@@ -76,7 +76,10 @@ func (s *seqsvrCluster) start(ctx context.Context) (err error) {
 		if s.exact {
 			// A switch would not do: for a minute after it, calls with request IDs go through their keys' owners.
 			args = append(args, "--spaces", client.DefaultSpace+":uid:exact,"+space+":name:exact")
-		} else if box.runsUsers() {
+		} else {
+			args = append(args, "--spaces", client.DefaultSpace+":uid,"+space+":name")
+		}
+		if !s.exact && box.runsUsers() {
 			args = append(args, "--space-settings", client.DefaultSpace+":resident=true")
 		}
 		if s.tls.CA != "" {

@@ -42,7 +42,7 @@ func (r *restoring) warnOfDifferences(all []terms.Space) {
 				"set redis_databases to %s before Redis clients return, or they use other counters\n",
 				saved.Name, database, at, defaultDatabases(r.settings().Spaces()))
 		}
-		if all[at].Exact && !saved.Exact && !r.plan.Drops(saved.Name) {
+		if all[at].Exact && !saved.Exact && !r.plan.Drops(saved.Name) && !r.makesOrdinary(saved) {
 			fmt.Fprintf(r.Err, "note: space %s is ordinary in the backup, and stays exact in this cluster\n", saved.Name)
 		}
 	}
@@ -81,8 +81,28 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 				return fmt.Errorf("make space %s exact: %w", saved.Name, err)
 			}
 		}
+		if r.makesOrdinary(saved) {
+			if err := r.switchToOrdinary(ctx, saved.Name); err != nil {
+				return fmt.Errorf("make space %s ordinary: %w", saved.Name, err)
+			}
+		}
 	}
 	return nil
+}
+
+// makesOrdinary reports whether a space gets the backup's ordinary kind. Only conv does, because a new
+// cluster has it exact by default. Any other space is exact because an operator has declared it so.
+func (r *restoring) makesOrdinary(saved terms.Space) bool {
+	return saved.Name == terms.GeneratorSpace && !saved.Exact && r.takesSettings()
+}
+
+// switchToOrdinary makes no request for a space that is ordinary already, which older servers would refuse.
+func (r *restoring) switchToOrdinary(ctx context.Context, name string) error {
+	if !slices.ContainsFunc(r.sets, func(s answers.Set) bool { return slices.Contains(s.Said.ExactSpaces, name) }) {
+		return nil
+	}
+	_, err := operations.SetExact(ctx, r.App, name, false)
+	return err
 }
 
 // turnsLoginsOff reports whether the restore may replace the cluster's users by an empty list. Stale stores

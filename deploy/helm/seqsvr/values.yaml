@@ -16,8 +16,8 @@ tls:
 # Run without TLS and logins instead. Anyone who reaches a pod then has full access.
 insecure: false
 
-# The spaces that a new cluster gets, such as [uid:uid, conv:name, chat:name:exact].
-# Empty means uid and conv. Set it when installing; afterwards, use "seqctl space".
+# The spaces that a new cluster gets, such as [uid:uid, conv:name:exact, chat:name:exact].
+# Empty means the first two. Set it when installing; afterwards, use "seqctl space".
 spaces: []
 
 # More settings of "seqsvr run", such as {lease_ttl: 3s}.
