@@ -30,7 +30,7 @@ check lint: export CGO_ENABLED = 0
 check lint: export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 
 check: lint ## Run all linters and type checkers, and check generated files and the API (after make tools)
-	scripts/check-api "$$(scripts/releases | tail -n 1)"
+	scripts/check-api
 	sdks/check lint
 
 lint: ## Like check, without the API and the SDKs
