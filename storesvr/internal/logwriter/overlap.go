@@ -118,6 +118,7 @@ func (f *Followers) nearestMajority(term uint64, answering []raft.ServerID, vote
 	if term != f.term || needed == 0 || len(paths) < needed {
 		return commitPath{}
 	}
-	slices.SortFunc(paths, func(a, b commitPath) int { return cmp.Compare(a.distance, b.distance) })
+	// A follower with a slow disk completes no commit, however near it is.
+	slices.SortFunc(paths, func(a, b commitPath) int { return cmp.Compare(a.distance+a.write, b.distance+b.write) })
 	return paths[needed-1]
 }

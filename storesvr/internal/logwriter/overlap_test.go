@@ -94,6 +94,7 @@ func TestOverlapJudgesTheNearestMajority(t *testing.T) {
 		"one of five is near":        {5, []measured{near, far, far, far}, 1000 * us, true},
 		"two of five are near":       {5, []measured{near, far, near, far}, 1000 * us, false},
 		"the followers' disks":       {3, []measured{farAndSlow, farAndSlow}, 1000 * us, false},
+		"one follower's disk":        {3, []measured{{distance: 1900 * us, write: 9000 * us}, far}, 1000 * us, true},
 		"the leader's disk":          {3, []measured{far, far}, 4000 * us, false},
 		"overloaded on one machine":  {3, []measured{{distance: 100 * us}, {distance: 100 * us}}, 0, false},
 		"fast disks at the distance": {3, []measured{{distance: 500 * us}, {distance: 500 * us}}, 0, true},
