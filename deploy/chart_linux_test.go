@@ -49,6 +49,18 @@ func TestChartRefusesBadValues(t *testing.T) {
 	}
 }
 
+// Tools such as Argo CD apply this output at each sync, and run its hooks.
+func TestChartTemplateNeverCreatesACluster(t *testing.T) {
+	testenv.Slow(t)
+	needChart(t)
+	for values, startsClosed := range map[string]bool{"replicas=3": false, "replicas=1,initialReplicas=1": true} {
+		out := output(t, helmTemplate("insecure=true,"+values))
+		if strings.Contains(out, "create") || strings.Contains(out, "reopen") || strings.Contains(out, "found_closed: true") != startsClosed {
+			t.Errorf("%s:\n%s", values, out)
+		}
+	}
+}
+
 func TestChartKeepsOrRefusesAStringThatLooksLikeANumber(t *testing.T) {
 	testenv.Slow(t)
 	needChart(t)

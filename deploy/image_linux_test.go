@@ -84,6 +84,10 @@ func (c *container) command(args ...string) *exec.Cmd {
 	return cmd
 }
 
+func (c *container) create() {
+	output(c.t, c.command(slices.Concat(c.Config.Entrypoint, []string{"create"})...))
+}
+
 func (c *container) start(args []string) {
 	cmd := c.command(slices.Concat(c.Config.Entrypoint, args)...)
 	cmd.Stderr = c.t.Output()
@@ -136,6 +140,10 @@ func TestDistImageRunsASingleNode(t *testing.T) {
 		t.Errorf("the defaults must not serve without TLS: %v: %s", err, out)
 	}
 	c.env = append(c.env, "SEQ_INSECURE=true")
+	if out, err := c.command(slices.Concat(c.Config.Entrypoint, c.Config.Cmd)...).CombinedOutput(); err == nil || !strings.Contains(string(out), "seqsvr create") {
+		t.Errorf("an empty volume must not start a cluster: %v: %s", err, out)
+	}
+	c.create()
 	for next := 1; next <= 2; next++ {
 		if c.command(c.Config.Healthcheck.Test[1:]...).Run() == nil {
 			t.Error("a stopped node is healthy")
@@ -160,6 +168,7 @@ func TestDistComposeFileStartsACluster(t *testing.T) {
 		for name, value := range compose.Services[names[i]].Environment {
 			c.env = append(c.env, name+"="+value)
 		}
+		c.create()
 	}
 	for next := 1; next <= 2; next++ {
 		for _, c := range all {

@@ -39,10 +39,10 @@ type Combined struct {
 	wg     sync.WaitGroup
 }
 
-// StartCombined starts a StoreSvr and an AllocSvr without waiting for them to become ready. If
+// startCombined starts a StoreSvr and an AllocSvr without waiting for them to become ready. If
 // alloc.Stores points to an existing Set, a new store joins it, provided that its name is not
-// taken. StartCombined takes ownership of the listeners, even if it fails.
-func StartCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error) {
+// taken. startCombined takes ownership of the listeners, even if it fails.
+func startCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error) {
 	n := &Combined{failed: make(chan error, 1)}
 	if store.Logger == nil {
 		store.Logger = zap.NewNop()
@@ -103,7 +103,9 @@ func (n *Combined) awaitMembership(ctx context.Context, cfg *StoreConfig) {
 		switch {
 		case recorded && votes && n.store.Ready() == nil:
 			n.member.Store(true)
-			warnAboutSingleNode(cfg, stores)
+			if stores == 1 && cfg.BackupDir == "" {
+				cfg.Logger.Warn("this node has the only copy of the counters and makes no backups: set backup_dir, or add nodes")
+			}
 			return
 		case !n.admission.admitted.Load(), n.admission.refused.Err() != nil, n.alloc.Leader() == "":
 		case n.admission.mustJoin.Load(), !cfg.Bootstrap && !recorded && (listed || stores == 0):
@@ -121,15 +123,6 @@ func (n *Combined) join(ctx context.Context, cfg *StoreConfig) error {
 		return errors.New(reply.Refusal.Message)
 	}
 	return err
-}
-
-func warnAboutSingleNode(cfg *StoreConfig, stores int) {
-	switch {
-	case stores == 1 && cfg.BackupDir == "":
-		cfg.Logger.Warn("this node has the only copy of the counters and makes no backups: set backup_dir, or add nodes")
-	case stores > 1 && len(cfg.Peers) == 1:
-		cfg.Logger.Warn("the cluster has grown, but this node would bootstrap a new one after losing its disk: set join to the other nodes")
-	}
 }
 
 func (n *Combined) storeReady() error {

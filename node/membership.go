@@ -68,7 +68,7 @@ func checkPeers(cfg *StoreConfig, own storesvr.Standing) error {
 		return nil
 	}
 	return refusedf("peers lists %d nodes, but %s holds the data of a single node: to keep its counters, remove peers here and "+
-		"let the other nodes join; to start a new cluster, move that directory and its backups aside", len(cfg.Peers), cfg.Dir)
+		"let the other nodes join; to start a new cluster, move that directory and its backups aside, and run seqsvr create", len(cfg.Peers), cfg.Dir)
 }
 
 func (a *admission) run(ctx context.Context, leader func() string) {

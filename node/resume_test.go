@@ -54,7 +54,7 @@ func TestCombinedNodeClaimsItsSessionBeforeItOpensItsStore(t *testing.T) {
 	testenv.Eventually(t, time.Minute, "a claim", func() bool {
 		cfg.RPC = listen()
 		testenv.Must(t, os.RemoveAll(cfg.ArenaPath+storeFailedSuffix))
-		if _, err := StartCombined(StoreConfig{Dir: notADirectory, RPC: listen(), Config: storesvr.Config{ID: "n1"}}, cfg); err == nil {
+		if _, err := startCombined(StoreConfig{Dir: notADirectory, RPC: listen(), Config: storesvr.Config{ID: "n1"}}, cfg); err == nil {
 			t.Fatal("the node started")
 		}
 		return logged.FilterMessage("waiting for a restarted AllocSvr").Len() > 0

@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/internal/backupsource"
 	"github.com/seqsvr/seqsvr/storesvr/internal/offsite"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -67,8 +68,34 @@ func (n *Node) ownData() (d offsite.Data) {
 	return d
 }
 
-// closeIfBehindBucket closes the Set when the bucket has a newer backup. A local backup is checked
-// before the Set serves, but an outage of the bucket must not delay that.
+// checkRoomForBackup returns an error if that many more bytes of a backup would come out of the store's
+// disk reserve. It compares free space instead of devices, because subvolumes and datasets share theirs: a
+// backup directory that has more room than the store is on another disk.
+func (n *Node) checkRoomForBackup(bytes uint64) error {
+	free, reserve := n.moves.Disk()
+	if free == 0 || free >= reserve+bytes {
+		return nil
+	}
+	if there, err := files.Free(n.cfg.BackupDir); err == nil && there >= reserve+bytes {
+		return nil
+	}
+	return fmt.Errorf("the backup was skipped, because the store's disk has %d MB free and keeps %d MB in reserve: "+
+		"free some space, or set backup_dir to another disk", free>>20, reserve>>20)
+}
+
+// newerUpload implements leader.Config.NewerUpload.
+func (n *Node) newerUpload() (name, whyUnknown string) {
+	if n.uploads == nil || n.group.Verified() {
+		return "", ""
+	}
+	if whyUnknown = n.uploads.Unlisted(); whyUnknown != "" {
+		return "", whyUnknown
+	}
+	return n.uploads.NewerThan(n.ownData(), n.ownData), ""
+}
+
+// closeIfBehindBucket closes the Set when the bucket has a newer backup. It covers a leader that has
+// not waited for the bucket, and the older backups of a folder that takes several rounds to read.
 func (n *Node) closeIfBehindBucket(ctx context.Context, log *zap.Logger) {
 	if n.uploads == nil {
 		return
@@ -81,6 +108,7 @@ func (n *Node) closeIfBehindBucket(ctx context.Context, log *zap.Logger) {
 		return n.ownData()
 	}
 	for pause := time.Duration(0); notify.Pause(ctx, pause); pause = rollbackPoll {
+		// The first comparison needs no quorum, but lagging data can mislead it. The second one decides.
 		if n.uploads.NewerThan(elected, n.ownData) == "" {
 			continue
 		}

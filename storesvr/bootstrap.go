@@ -28,7 +28,7 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 		g.Founding, g.Key = cfg.Set, cfg.Set
 	}
 	var todo []state.Command
-	// The Raft group may be older than this process, whose search for backups has then begun anew. A
+	// The Raft group may be older than this process, which must then ask the directory again. A
 	// bootstrap that was interrupted after its first command has made this decision already.
 	closed, whyUnknown := n.group.BootstrapMode()
 	if whyUnknown != "" && !n.bootstrapped() {

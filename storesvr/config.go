@@ -112,9 +112,9 @@ type Config struct {
 	// FoundClosed makes a new Set start out of service, until an operator restores a backup or
 	// reopens it.
 	FoundClosed bool
-	// HasEarlierData says that the machine has backups or other data from an earlier life of the Set. A
-	// new Set then starts closed, unless it is an added one to which the directory assigns no keys.
-	HasEarlierData bool
+	// MayHaveLostData says that nobody has declared the Set new. An empty Set then starts closed, unless it
+	// is an added one to which the directory assigns no keys.
+	MayHaveLostData bool
 	// InitialAdmin names an administrator that is created without a token at bootstrap. If it is
 	// empty, none is created.
 	InitialAdmin string
@@ -238,6 +238,7 @@ func (c *Config) raftNode(changed *notify.Signal) raftnode.Config {
 	return raftnode.Config{
 		ID: c.ID, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
 		Peers: c.Peers, Bootstrap: c.Bootstrap, PeersAreAll: c.PeersAreAll, FoundClosed: c.FoundClosed, Timeout: c.RaftTimeout,
+		HasBucket:         c.BackupURL != "",
 		SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, SnapshotInterval: c.SnapshotInterval, RequestsMax: uint64(c.RequestIDs),
 		Changed: changed, Logger: c.Logger, Bugs: c.Bugs,
 	}

@@ -10,77 +10,43 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/internal/offsite"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // closedDirectoryPoll is how often a store without data asks whether the directory has been restored.
 const closedDirectoryPoll = 250 * time.Millisecond
 
-// earlierData decides whether a Set that is about to be bootstrapped has issued numbers before.
-//
-// For the first Set, any evidence suffices. An added Set may only have the name of one that was retired, or
-// that an ancestor of the cluster had, and their backups stay for ever. It has lost counters only if the
-// directory assigns keys to it.
-type earlierData struct {
-	// local is the evidence on this machine. search is nil if the bucket need not be asked.
-	local  bool
-	search *offsite.Search
-	// added is true for a Set other than the first. ownsKeys is nil until the directory has answered.
-	added    bool
+// lostData decides whether a Set that is about to be bootstrapped may have issued numbers before. The first
+// Set may have, unless an operator has declared it new. An added Set needs no such step: it has lost
+// counters only if the directory assigns keys to it.
+type lostData struct {
+	possible, added bool
+	// ownsKeys is nil until the directory has answered.
 	ownsKeys atomic.Pointer[bool]
 }
 
-func newEarlierData(cfg *Config, uploads *offsite.Uploader) *earlierData {
-	e := &earlierData{local: cfg.HasEarlierData, added: len(cfg.Directory) > 0}
-	if uploads != nil && !e.local && !cfg.FoundClosed {
-		e.search = uploads.NewSearch(cfg.Set)
+// result implements raftnode.Config.LostData.
+func (l *lostData) result() (lost bool, whyUnknown string) {
+	if !l.possible || !l.added {
+		return l.possible, ""
 	}
-	return e
-}
-
-func (e *earlierData) evidence() (found bool, whyUnknown string) {
-	if e.search != nil {
-		return e.search.Result()
-	}
-	return e.local, ""
-}
-
-func (e *earlierData) found() bool {
-	found, _ := e.evidence()
-	return found
-}
-
-// result implements raftnode.Config.EarlierBackups.
-func (e *earlierData) result() (lost bool, whyUnknown string) {
-	if found, whyUnknown := e.evidence(); !found || !e.added {
-		return found, whyUnknown
-	}
-	if owns := e.ownsKeys.Load(); owns != nil {
+	if owns := l.ownsKeys.Load(); owns != nil {
 		return *owns, ""
 	}
-	return false, "there is earlier data of a Set of this name, and only an open directory can tell whether it owns keys: " +
+	return false, "only an open directory can tell whether this Set is new or has lost its keys: check the directory setting, and " +
 		"start, recover or restore the first Set; if that restore needs this Set, start it with found_closed"
 }
 
-// seekEarlierData asks the bucket and the directory, as far as the result depends on them.
-func (n *Node) seekEarlierData(e *earlierData) {
-	if e.search != nil {
-		e.search.Run(n.ctx, n.bootstrapped)
-	}
-	if !e.found() || !e.added {
-		return
-	}
-	for !n.bootstrapped() {
+// askDirectory finds out whether an added Set that has no data owns keys.
+func (n *Node) askDirectory(l *lostData) {
+	for l.possible && l.added && !n.bootstrapped() {
 		rep, p, err := n.moves.AwaitDirectory(n.ctx, n.log)
 		if err != nil {
 			return
 		}
 		// A closed directory may be an empty or stale one, which does not know of this Set's keys.
 		if owns := len(p.Map.Owned(n.cfg.Set)) > 0; owns || !rep.Closed {
-			if e.ownsKeys.Store(&owns); !owns {
-				n.log.Info("the directory assigns no keys to this Set, so its earlier data needs no restore")
-			}
+			l.ownsKeys.Store(&owns)
 			return
 		}
 		if !notify.Pause(n.ctx, closedDirectoryPoll) {

@@ -2,6 +2,8 @@ package storesvr
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -22,8 +24,8 @@ func propose(t *testing.T, n *Node, c state.Command) {
 	}
 }
 
-func TestEarlierDataClosesAnAddedSetOnlyIfItOwnsKeys(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, func(c *Config) { c.HasEarlierData = c.Set == "s2" }, func(t *testing.T, w *multiSet) {
+func TestEmptyAddedSetClosesOnlyIfItOwnsKeys(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, func(c *Config) { c.MayHaveLostData = c.Set == "s2" }, func(t *testing.T, w *multiSet) {
 		second := w.of["s2"]
 		restartEmpty := func() *Node {
 			second.kill("n1")
@@ -100,7 +102,7 @@ func TestMigrationWaitsForASetThatClosesMeanwhile(t *testing.T) {
 
 // The lost Set gets its ranges back without their counters, so the target would restart them at 1.
 func TestMigrationTakesNothingFromASourceThatLostItsData(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, func(c *Config) { c.HasEarlierData = c.Set == "s2" }, func(t *testing.T, w *multiSet) {
+	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, func(c *Config) { c.MayHaveLostData = c.Set == "s2" }, func(t *testing.T, w *multiSet) {
 		w.owner("s1")
 		w.owner("s2")
 		w.await(w.move("s1", "s2", uids(0, 255)), time.Minute, "done")
@@ -152,11 +154,47 @@ func TestIgnoredBootstrapSettingsAreLogged(t *testing.T) {
 	}
 }
 
-// Release 0.8 asks for a backup if a store gives a reason and none is covered. A closed Set refuses backups.
-func TestEarlierDataIsNoReasonForABackup(t *testing.T) {
-	simulate(t, 1, func(c *Config) { c.HasEarlierData = true }, func(t *testing.T, g *group) {
-		if r := g.setStatus().Stores[0].Report; r.BackupOutdated != status.EarlierData || !r.BackupCovers {
-			t.Errorf("the store reports %v", r)
-		}
-	})
+func TestFirstSetStartsClosedIfAnyStoreMayHaveLostData(t *testing.T) {
+	for doubting, wantClosed := range map[string]bool{"": false, "n1": true, "n3": true} {
+		simulate(t, 3, func(c *Config) { c.MayHaveLostData = c.ID == doubting }, func(t *testing.T, g *group) {
+			if closed := metaOf(t, g.leader()).Closed; status.AwaitsRestore(closed) != wantClosed {
+				t.Errorf("%q may have lost data, and closed is %q", doubting, closed)
+			}
+		})
+	}
+}
+
+func TestOnlyAnUnusedSetOpensAsANewCluster(t *testing.T) {
+	backups := t.TempDir()
+	testenv.Must(t, os.WriteFile(filepath.Join(backups, "s1-n9-1.seqbackup"), nil, 0o600))
+	for refusal, c := range map[string]struct {
+		backupDir string
+		prepare   func(*group)
+	}{
+		"":                   {},
+		"has existed before": {backupDir: backups},
+		"has never served": {prepare: func(g *group) {
+			g.mustPropose(state.Reopen{})
+			g.mustPropose(state.Close{Reason: "stale"})
+		}},
+		"has counters": {prepare: func(g *group) {
+			g.mustPropose(state.Reopen{})
+			a := g.owner("a1")
+			_, err := a.execute(state.Op{Kind: state.OpExtend, Key: uid(5), Epoch: a.epoch(uid(5).Section(16)), Step: 100})
+			testenv.Must(t, err)
+			g.mustPropose(state.Close{Reason: status.FoundClosed})
+		}},
+	} {
+		simulate(t, 1, func(cfg *Config) { cfg.MayHaveLostData, cfg.BackupDir = true, c.backupDir }, func(t *testing.T, g *group) {
+			if c.prepare != nil {
+				c.prepare(g)
+			}
+			rep, err := g.leader().admin.ReopenSet(t.Context(), &seqpb.ReopenSetRequest{NewCluster: true})
+			testenv.Must(t, err)
+			m := metaOf(t, g.leader())
+			if !strings.Contains(rep.Refusal.GetMessage(), refusal) || (m.Closed == "") != (refusal == "") || m.Untouched != 0 {
+				t.Errorf("want the refusal %q: %v; closed is %q, and the margin %d", refusal, rep.Refusal, m.Closed, m.Untouched)
+			}
+		})
+	}
 }

@@ -76,8 +76,8 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	cfg.Logger = cfg.Logger.With(zap.String("set", cfg.Set), zap.String("store", cfg.ID))
 	changed := notify.NewSignal()
 	groupConfig := cfg.raftNode(changed)
-	earlier := newEarlierData(&cfg, uploads)
-	groupConfig.EarlierBackups = earlier.result
+	lost := &lostData{possible: cfg.MayHaveLostData && !cfg.FoundClosed, added: len(cfg.Directory) > 0}
+	groupConfig.LostData = lost.result
 	group, err := raftnode.Start(groupConfig, st, tr)
 	if err != nil {
 		return nil, err
@@ -90,10 +90,11 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	own := cfg.node(changed)
 	n.backups = backup.NewKeeper(backup.KeeperConfig{
 		Dir: cfg.BackupDir, Every: cfg.BackupEvery, Keep: cfg.BackupKeep, Set: cfg.Set, Node: cfg.ID, Logger: cfg.Logger,
+		CheckRoom: n.checkRoomForBackup,
 	}, backupSource{group, n})
 	n.leader = leader.New(n.ctx, leader.Config{
 		Node: own, Peers: cfg.Peers, Placement: cfg.Placement, Clock: cfg.Clock, Probe: cfg.Probe, NewerBackup: n.backups.NewerThan,
-		RequestsMax: cfg.RequestIDs,
+		NewerUpload: n.newerUpload, RequestsMax: cfg.RequestIDs,
 	}, group)
 	if err := n.leader.CheckFile(sections, spaces); err != nil {
 		n.cancel()
@@ -106,14 +107,14 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	n.census = census.New(group, n.leader.Counts().Ops.Load)
 	n.admin = admin.New(n.ctx, admin.Config{
 		Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout,
-		Backups: n.backups, Missing: st.Missing, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin, BootstrapsAlone: cfg.Bootstrap && len(cfg.Peers) == 1,
+		Backups: n.backups, Missing: st.Missing, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin,
 		Spaces: cfg.Spaces, UploadFailure: uploads.Failure, NewestUpload: uploads.Newest, StoredKeys: n.census.Keys,
-		SpaceKeys: n.census.Spaces, EarlierData: earlier.found,
+		SpaceKeys: n.census.Spaces, CheckNoBackups: n.cfg.CheckNoBackups,
 	}, group, n.leader, n.moves)
 	if uploads != nil {
 		n.wg.Go(func() { uploads.Run(n.ctx, n.ownData) })
 	}
-	n.wg.Go(func() { n.seekEarlierData(earlier) })
+	n.wg.Go(func() { n.askDirectory(lost) })
 	n.wg.Go(n.warnOfIgnoredSettings)
 	n.wg.Go(func() {
 		// There is nothing to back up before the Set is bootstrapped.

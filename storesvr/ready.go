@@ -38,6 +38,9 @@ func (n *Node) Ready() error {
 		if _, whyUnknown := n.group.BootstrapMode(); whyUnknown != "" && !n.bootstrapped() {
 			return fmt.Errorf("%w: it does not bootstrap the Set: %s", ErrNotReady, whyUnknown)
 		}
+		if why := n.leader.Waits(); why != "" {
+			return fmt.Errorf("%w: %s", ErrNotReady, why)
+		}
 		return fmt.Errorf("%w: it has just become the leader", ErrNotReady)
 	}
 	founded := false

@@ -10,7 +10,6 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
-	"github.com/seqsvr/seqsvr/cmd/internal/tiers"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
 )
@@ -42,7 +41,7 @@ const example = `  allocsvr --config /etc/seqsvr/allocsvr.yaml
     --stores 10.0.0.1:7110,10.0.0.2:7110,10.0.0.3:7110`
 
 func start(c *config.AllocSvr, log *zap.Logger) (*daemon.Running, error) {
-	tiers.KeepOwner(c.Data, log)
+	daemon.KeepOwner(c.Data, log)
 	own, err := c.Security.Open(c.Cluster, c.Node, log)
 	if err != nil {
 		return nil, err
@@ -51,9 +50,9 @@ func start(c *config.AllocSvr, log *zap.Logger) (*daemon.Running, error) {
 	if err != nil {
 		return nil, err
 	}
-	tiers.LimitRuntime(c.ArenaMaxMB, 0, log)
+	daemon.Memory{HasAlloc: true, ArenaMB: c.ArenaMaxMB}.FitContainer(log)
 	restarts := daemon.NewRestarts(arenaCompatibilityID(c))
-	cfg := tiers.Alloc(c, own, log, lns[0], lns[1], lns[2], lns[3])
+	cfg := node.AllocConfigOf(c, own, log, lns[0], lns[1], lns[2], lns[3])
 	cfg.Restart = restarts.Ask
 	n, err := node.StartAlloc(cfg)
 	if err != nil {

@@ -14,11 +14,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
-	"github.com/seqsvr/seqsvr/cmd/internal/tiers"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	ctl "github.com/seqsvr/seqsvr/cmd/seqctl/recovery"
 	"github.com/seqsvr/seqsvr/internal/access"
@@ -27,6 +25,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
+	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -266,11 +265,10 @@ func (h *history) checkWrongFile() {
 	}
 }
 
-// checkRenamedNode starts a node of a new name beside the backups.
+// checkRenamedNode creates a cluster with a node of a new name beside the backups.
 func (h *history) checkRenamedNode() {
-	c := node.StoreConfig{Dir: filepath.Join(h.TempDir(), "new")}
-	c.ID, c.Cluster, c.Set, c.Bootstrap, c.BackupDir, c.Logger = "new", "c", "s1", true, h.dir, zap.NewNop()
-	if err := tiers.CheckEarlierData(&c); err != nil || !c.HasEarlierData {
+	c := storesvr.Config{ID: "new", Cluster: "c", Set: "s1", BackupDir: h.dir}
+	if err := c.CheckNoBackups(h.Context()); !strings.Contains(fmt.Sprint(err), "has existed before") {
 		h.Fatalf("renamed node: it would start at 1: %v", err)
 	}
 }

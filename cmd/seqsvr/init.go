@@ -21,7 +21,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/nodeaddr"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/spaceconf"
-	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/config"
 )
 
@@ -245,10 +244,17 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 	path := func(names ...string) string { return shellQuote(filepath.Join(p.out, filepath.Join(names...))) }
 	fmt.Fprintf(w, "Copy each node's folder to its machine, and start it there:\n\n")
 	for _, n := range p.nodes {
+		if p.newCluster() {
+			fmt.Fprintf(w, "  seqsvr create --config %s   # on %s\n", path(n.Name, configFile), n.Addr.Host)
+		}
 		fmt.Fprintf(w, "  seqsvr run --config %s   # on %s\n", path(n.Name, configFile), n.Addr.Host)
 	}
 	fmt.Fprintf(w, "\nWith the deb or rpm package, run this there instead:\n\n")
-	fmt.Fprintf(w, "  sudo install -g seqsvr -m 640 FOLDER/* /etc/seqsvr/\n  sudo systemctl enable --now --no-block seqsvr\n")
+	fmt.Fprintf(w, "  sudo install -g seqsvr -m 640 FOLDER/* /etc/seqsvr/\n")
+	if p.newCluster() {
+		fmt.Fprintf(w, "  sudo seqsvr create --config /etc/seqsvr/seqsvr.yaml\n")
+	}
+	fmt.Fprintf(w, "  sudo systemctl enable --now --no-block seqsvr\n")
 	fmt.Fprintf(w, "\nThen check the cluster:\n\n  . %s\n  seqctl status\n\n", path(adminDir, "env"))
 	if p.set != "" && len(p.join) == 0 {
 		var stores []string

@@ -1,6 +1,10 @@
 # Three nodes on one machine, for development: no TLS, no login, and ports on loopback only.
 #
-#   SEQSVR_IMAGE=seqsvr:1.2.3 docker compose up --wait
+#   export SEQSVR_IMAGE=seqsvr:1.2.3
+#   for node in n1 n2 n3; do docker compose run --rm $node create; done   # only for a new cluster
+#   docker compose up --wait
+#
+# No service runs "create", because each "up" would repeat it, also after the volumes were lost.
 name: seqsvr
 
 x-node: &node

@@ -24,7 +24,7 @@ config=/etc/seqsvr/seqsvr.yaml
 default=/usr/share/seqsvr/seqsvr.yaml
 
 # The default configuration has the data directory n1. Beside another node's data,
-# it would start a new cluster whose counters begin at 1.
+# the operator needs that node's configuration instead.
 has_other_node() {
   for dir in /var/lib/seqsvr/*/; do
     if [ "$dir" != /var/lib/seqsvr/n1/ ] && [ -e "$dir/raft.db" ]; then return 0; fi

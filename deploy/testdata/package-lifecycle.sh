@@ -61,6 +61,7 @@ first_installation() {
   check_boot_order
   test -s /usr/share/bash-completion/completions/seqctl
   echo 'log_level: warn' >>$config
+  seqsvr create --config $config
   start
   as_nobody seqsvr health
   next_is 1
@@ -90,6 +91,7 @@ upgrade_from_release() {
   install -g seqsvr -m 640 "$folder"/* /etc/seqsvr/
   # shellcheck source=/dev/null
   . "$scratch/cluster/admin/env"
+  if seqsvr help | grep -q '^ *create '; then seqsvr create --config $config; fi
   start --config $config
   next_is 1
 

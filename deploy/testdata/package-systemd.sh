@@ -59,6 +59,7 @@ host dpkg --force-unsafe-io --install /seqsvr.deb
 host seqsvr init --chat --nodes n1=127.0.0.1 --out /cluster
 sed -i 's|^backup_dir:.*|backup_dir: /var/backups/seqsvr|' "$root/cluster/n1/seqsvr.yaml"
 host sh -c 'install -g seqsvr -m 640 /cluster/n1/* /etc/seqsvr/'
+host seqsvr create --config /etc/seqsvr/seqsvr.yaml
 host systemctl enable --now seqsvr
 next_is 1
 pid=$(main_pid)

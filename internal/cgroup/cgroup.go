@@ -37,6 +37,7 @@ func memoryLimit(root fs.FS) (lowest uint64, err error) {
 	files := []string{"memory.max", "memory.high"}
 	if v1 {
 		files = []string{"memory.limit_in_bytes"}
+		lowest, err = inheritedLimit(root, dir)
 	}
 	for ; ; dir = path.Dir(dir) {
 		for _, file := range files {
@@ -90,7 +91,6 @@ func locate(mounts, group string, v1 bool) (top, dir string, ok bool) {
 
 // readLimit returns 0 for a file that is absent or sets no limit.
 func readLimit(root fs.FS, file string) (uint64, error) {
-	const unlimited = 1 << 62 // Version 1 writes the largest multiple of the page size.
 	b, err := fs.ReadFile(root, strings.TrimPrefix(file, "/"))
 	text := strings.TrimSpace(string(b))
 	if errors.Is(err, fs.ErrNotExist) || text == "max" {
@@ -99,6 +99,27 @@ func readLimit(root fs.FS, file string) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
+	return parseLimit(file, text)
+}
+
+// inheritedLimit returns the limit that version 1 reports for a group and its ancestors together. A container
+// cannot see the groups above its own.
+func inheritedLimit(root fs.FS, dir string) (uint64, error) {
+	file := path.Join(dir, "memory.stat")
+	b, err := fs.ReadFile(root, strings.TrimPrefix(file, "/"))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, err
+	}
+	for line := range strings.Lines(string(b)) {
+		if text, ok := strings.CutPrefix(line, "hierarchical_memory_limit "); ok {
+			return parseLimit(file, strings.TrimSpace(text))
+		}
+	}
+	return 0, nil
+}
+
+func parseLimit(file, text string) (uint64, error) {
+	const unlimited = 1 << 62 // Version 1 writes the largest multiple of the page size.
 	limit, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", file, err)

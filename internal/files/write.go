@@ -75,6 +75,24 @@ func MkdirAll(dir string, mode os.FileMode) error {
 	return nil
 }
 
+// MkdirPrivate creates a directory that no other account can enter, or closes an existing one to them.
+// It tolerates a refused change of mode if the directory or its parent keeps out all but the group: a
+// platform that assigns a new user to each run grants access through the group.
+func MkdirPrivate(dir string) error {
+	if err := MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	info, err := os.Stat(dir)
+	if err != nil || info.Mode().Perm()&0o077 == 0 {
+		return err
+	}
+	refused := os.Chmod(dir, info.Mode()&^0o077)
+	if parent, err := os.Stat(filepath.Dir(dir)); err == nil && parent.Mode()&info.Mode()&0o001 == 0 {
+		return nil
+	}
+	return refused
+}
+
 // SyncOutput makes a redirected standard output survive a power failure. It does nothing unless w
 // is a regular file.
 func SyncOutput(w io.Writer) error {

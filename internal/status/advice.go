@@ -3,16 +3,15 @@ package status
 // QuorumRunbook names the procedure for a Set whose quorum cannot be brought back.
 const QuorumRunbook = `"Two of three stores are lost" in docs/operate/recovery.md`
 
-// EarlierData is a store's NodeReport.BackupOutdated while its Set waits for a restore, if that store has
-// found the evidence. seqctl compares against it, so it must not change.
-const EarlierData = "a store has backups or data from before the Set's bootstrap"
+// NewClusterRemedy is the advice for a first Set that was bootstrapped closed, although it is meant to be new.
+const NewClusterRemedy = "only if the cluster has never issued a number, run seqctl reopen --new"
 
 // DescribeClosed rewords the stored reason why a Set is closed, for an operator. FoundClosed names
 // only one of its two causes, and cannot be changed.
 func DescribeClosed(reason string) string {
 	if AwaitsRestore(reason) {
-		return "it was bootstrapped without data and waits for a restore, because a node has earlier backups in backup_dir or at backup_url, " +
-			"earlier data next to its own, or the setting found_closed"
+		return "it was bootstrapped without data and waits for a restore, because its stores were started on empty directories " +
+			"without the create command, or with found_closed"
 	}
 	return reason
 }

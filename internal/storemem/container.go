@@ -23,6 +23,9 @@ func ContainerMB(arenaMB, storeMB int) int {
 	return arenaMB + leastRuntimeMB(arenaMB, storeMB) + reserveMB
 }
 
+// StoreContainerMB is like ContainerMB for a process that has only a store.
+func StoreContainerMB(storeMB int) int { return storeMB + reserveMB }
+
 // RuntimeMB returns the memory limit for the Go runtime of a node in a container. It is never less than the tiers
 // need, even if the container is too small for that. The collector would otherwise run all the time, and the node
 // would lose its rate and its lease while the arena still has room to spare.

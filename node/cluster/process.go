@@ -46,6 +46,22 @@ type execution struct {
 
 const termTimeout = 30 * time.Second
 
+// create runs storesvr create, unless the binary is of a release that has no such command.
+func (m *Process) create(ctx context.Context) error {
+	if err := m.writeConfig(); err != nil {
+		return err
+	}
+	argv := []string{filepath.Join(m.opts.Bin, m.Program), "create", "--config", m.configPath}
+	if m.opts.Wrap != nil {
+		argv = m.opts.Wrap(m.ID, argv)
+	}
+	out, err := exec.CommandContext(ctx, argv[0], argv[1:]...).CombinedOutput()
+	if err != nil && !strings.Contains(string(out), `unknown command "create"`) {
+		return fmt.Errorf("create %s: %w: %s", m.ID, err, out)
+	}
+	return nil
+}
+
 // Start starts the process. It fails if the process is already running.
 func (m *Process) Start() error {
 	m.mu.Lock()

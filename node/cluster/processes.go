@@ -77,6 +77,11 @@ func StartProcesses(ctx context.Context, o ProcessOptions) (_ *Processes, err er
 			return nil, err
 		}
 	}
+	for _, m := range p.StoresOf(setName(0)) {
+		if err := m.create(ctx); err != nil {
+			return nil, err
+		}
+	}
 	for _, m := range p.all() {
 		if err := m.Start(); err != nil {
 			return nil, err

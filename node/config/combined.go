@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -32,6 +33,28 @@ type Combined struct {
 	storeFlags                *pflag.FlagSet
 }
 
+// Load returns the validated settings of a node for node.Start. It takes the flags of seqsvr run, such as
+// "--data", DIR or "--config", FILE. It ignores the environment, whose SEQ_ variables may be meant for a client.
+func Load(args ...string) (*Combined, error) {
+	c, fs := &Combined{}, pflag.NewFlagSet("", pflag.ContinueOnError)
+	fs.SetOutput(io.Discard)
+	file := fs.String("config", "", "")
+	k := NewKeys(fs, c.Declare)
+	if err := fs.Parse(args); err != nil {
+		return nil, err
+	}
+	if fs.NArg() > 0 {
+		return nil, fmt.Errorf("%q is not a flag", fs.Arg(0))
+	}
+	if err := k.Load(*file, func(string) (string, bool) { return "", false }); err != nil {
+		return nil, err
+	}
+	if err := c.Check(k); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
 // derivedKeys lists StoreSvr and AllocSvr settings that the combined binary fills in itself.
 var derivedKeys = []string{"node", "data", "peers", "bootstrap", "stores", "arena", "test-log-delay"}
 
@@ -53,6 +76,7 @@ func (c *Combined) Declare(fs *pflag.FlagSet) {
 			}
 		})
 	}
+	fs.Lookup("backup-dir").Usage = `directory for scheduled backups, preferably on another disk; "" for none (default: backups in the data directory)`
 	fs.StringVar(&c.Alloc.Node, "node", "", "name of this node, unique in the cluster (default without peers and join: n1)")
 	fs.StringVar(&c.Store.Data, "data", "", "directory of this node's state; required")
 	fs.StringSliceVar(&c.peers, "peers", nil, "initial nodes, including this one, each NAME=HOST[:CLIENT_PORT] or NAME=RAFT_ADDR/STORE_ADDR; empty for a single node")
@@ -94,6 +118,9 @@ func (c *Combined) Check(k *Keys) error {
 	}
 	a, s := &c.Alloc, &c.Store
 	s.Node, a.Data, a.Arena = a.Node, filepath.Join(s.Data, "cache"), c.arenaPath()
+	if !k.given("backup-dir") && s.Data != "" {
+		s.BackupDir = filepath.Join(s.Data, "backups")
+	}
 	if s.StoreMemoryMB == 0 {
 		s.StoreMemoryMB = defaultStoreMemory(k, a.ArenaMaxMB)
 	}

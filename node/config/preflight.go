@@ -99,7 +99,11 @@ func (s *Security) preflight(k *Keys, cluster, node, advertised string) error {
 }
 
 func (c *StoreSvr) checkDirs(k *Keys) error {
-	if err := errors.Join(checkWritable(k, "data", c.Data), checkWritable(k, "backup-dir", c.BackupDir)); err != nil {
+	err := checkWritable(k, "data", c.Data)
+	if k.given("backup-dir") { // The default is inside the data directory.
+		err = errors.Join(err, checkWritable(k, "backup-dir", c.BackupDir))
+	}
+	if err != nil {
 		return err
 	}
 	id, exists, err := disk.LoadIdentity(c.Data)

@@ -67,7 +67,7 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 		e.declare(fs)
 	}
 	fs.StringSliceVar(&c.Peers, "peers", nil, "initial members of the Set, including this node, each ID=RAFT_ADDR/RPC_ADDR[/HTTP_ADDR]")
-	fs.BoolVar(&c.Bootstrap, "bootstrap", false, "bootstrap the Set with these peers if the data directory is empty; "+
+	fs.BoolVar(&c.Bootstrap, "bootstrap", false, "bootstrap the Set with these peers if all their data directories are empty, closed unless storesvr create was run; "+
 		"must be the same on all of them")
 	fs.StringSliceVar(&c.Directory, "directory", nil, "RPC addresses of the directory Set's StoreSvrs; empty if this is the directory Set")
 	fs.DurationVar(&c.FreezeTimeout, "freeze-timeout", sets.FreezeTimeoutDefault, "how long a migration chunk may stay frozen before this Set serves it again")
@@ -116,7 +116,9 @@ func (c *StoreSvr) Check(k *Keys) error {
 		add(k.Problem("data", "must be given: name the data directory with --data, or in the configuration file"))
 	}
 	warnIfVolatile(k, "data", c.Data, "a reboot erases this store's counters")
-	warnIfVolatile(k, "backup-dir", c.BackupDir, "a reboot erases the backups")
+	if k.given("backup-dir") {
+		warnIfVolatile(k, "backup-dir", c.BackupDir, "a reboot erases the backups")
+	}
 	for _, e := range c.endpoints() {
 		add(e.check(k)...)
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -29,7 +28,6 @@ const (
 	StoreLagging        Kind = "store_lagging"
 	DiskStalled         Kind = "disk_stalled"
 	DiskSlow            Kind = "disk_slow"
-	UnsafeBootstrap     Kind = "unsafe_bootstrap"
 	BackupFailing       Kind = "backup_failing"
 	BackupOverdue       Kind = "backup_overdue"
 	BackupOutdated      Kind = "backup_outdated"
@@ -83,7 +81,6 @@ func (s *Set) problems(now time.Time) []Problem {
 	in.checkDisks()
 	if s.Leader() != nil { // Only a leader reports the data that these checks need.
 		in.checkReplication()
-		in.checkBootstrap()
 		in.checkBackups()
 		in.checkBackupCoverage()
 		in.checkAllocs()
@@ -108,7 +105,7 @@ func (s *inspection) checkData() {
 			advice = "Restore the newest backup, which also opens it."
 		}
 		if status.AwaitsRestore(s.Closed) && s.Directory {
-			advice += s.adviseNewCluster()
+			advice += " If the nodes only lack their volumes, stop them and mount those; " + status.NewClusterRemedy + "."
 		}
 		if status.HasStaleRanges(s.Closed) {
 			advice = "Two Sets claim the same keys: " + status.StaleRangesRemedy + "."
@@ -124,22 +121,6 @@ func (s *inspection) checkData() {
 			Why: `The correct replica is unknown. Follow "Replicas have diverged" in the recovery guide.`,
 		}, "Set %s: %s", s.Name, s.Differ)
 	}
-}
-
-// adviseNewCluster says why the first Set was bootstrapped closed, and how to do without a restore.
-func (s *inspection) adviseNewCluster() string {
-	var nodes []string
-	for _, n := range s.Stores {
-		if n.Report.GetBackupOutdated() == status.EarlierData {
-			nodes = append(nodes, n.Id)
-		}
-	}
-	advice := " If the cluster is meant to be new, unset found_closed, and rename any other node's data " +
-		"that a log names; then, " + retention.StartAgain + "."
-	if len(nodes) == 0 { // It was found_closed, or the store has restarted since.
-		return advice
-	}
-	return " Earlier backups or data were found on " + strings.Join(nodes, ", ") + "; the log there says where." + advice
 }
 
 func (s *inspection) checkQuorum() {
@@ -207,19 +188,6 @@ func (s *inspection) checkReplication() {
 	}
 }
 
-func (s *inspection) checkBootstrap() {
-	for _, n := range s.Stores {
-		if len(s.Stores) == 1 || !n.Report.GetBootstrapsAlone() {
-			continue
-		}
-		p := Problem{Kind: UnsafeBootstrap, Node: n.Id, Command: s.startCommand("storesvr"), Why: "Its counters would start again at 1. Turn bootstrap off, and restart it."}
-		if p.Command == startNode {
-			p.Why = "Its counters would start again at 1. Set join to the other nodes instead of peers, and restart it."
-		}
-		s.add(p, "Store %s would bootstrap a new cluster if it lost its disk", n.Id)
-	}
-}
-
 func (s *inspection) checkBackups() {
 	for _, n := range s.Stores {
 		r := n.Report
@@ -265,9 +233,6 @@ func (s *inspection) checkFiles() {
 func (s *inspection) checkBackupCoverage() {
 	reason := ""
 	for _, n := range s.Stores {
-		if n.Report.GetBackupOutdated() == status.EarlierData { // It has not applied a restore yet.
-			continue
-		}
 		if n.Report.GetBackupCovers() && !s.IsSilent(n) && s.Lag(n) <= LagMax {
 			return
 		}

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -29,10 +28,6 @@ func TestProblemsAreReportedMostSevereFirst(t *testing.T) {
 	}{
 		{"nothing", func(*seqpb.SetStatus) {}, nil},
 		{"nobody who knows anything of it", func(s *seqpb.SetStatus) { *s = seqpb.SetStatus{Name: "s1"} }, []string{"Set s1 does not answer"}},
-		{"a follower that has not applied a restore", func(s *seqpb.SetStatus) {
-			s.Stores[0].Report = &seqpb.NodeReport{BackupOutdated: "it was restored"}
-			s.Stores[1].Report = &seqpb.NodeReport{BackupCovers: true, BackupOutdated: status.EarlierData}
-		}, []string{"Set s1 needs a new backup: it was restored"}},
 		{"unowned sections", func(s *seqpb.SetStatus) { s.Unowned = 12 }, []string{"Set s1: 12 of 1024 sections have no owner"}},
 		{"no leader, so leases are not known", func(s *seqpb.SetStatus) { s.Stores[0].Role, s.Allocs[0].LeaseMs = "follower", 0 }, []string{"Set s1 has no leader"}},
 		{"no quorum", func(s *seqpb.SetStatus) { s.Stores[0].Role, s.Stores[0].LastContactMs = "follower", 9000 },

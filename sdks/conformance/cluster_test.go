@@ -127,6 +127,7 @@ func startClusterIn(t *testing.T, dir, bin string, size int, firstGroup uint32, 
 	c.web = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{TLSClientConfig: c.tls(), DisableKeepAlives: true}}
 	t.Cleanup(c.stop)
 	for _, n := range c.nodes {
+		create(t, bin, "--config", filepath.Join(c.dir, n.name, "seqsvr.yaml"))
 		c.start(n)
 	}
 	c.awaitReady()
@@ -137,6 +138,16 @@ func startClusterIn(t *testing.T, dir, bin string, size int, firstGroup uint32, 
 	})
 	c.token = c.addUser("app", "--role", "operate")
 	return c
+}
+
+// create runs seqsvr create, unless the binary is of a release that has no such command.
+func create(t *testing.T, bin string, flags ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), bin+"/seqsvr", append([]string{"create"}, flags...)...)
+	cmd.Env = []string{}
+	if out, err := cmd.CombinedOutput(); err != nil && !strings.Contains(string(out), `unknown command "create"`) {
+		t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
 }
 
 func (c *testCluster) start(n *testNode) {

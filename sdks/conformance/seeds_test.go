@@ -25,6 +25,7 @@ func startPlainCluster(t *testing.T, bin string) string {
 	must(t, err)
 	cmd := exec.Command(bin+"/seqsvr", "run", "--data", cluster.MemoryDir(t), "--arena-dir", arenas, "--advertise-host", host,
 		"--listen-host", host, "--listen", rpcPort, "--http", httpPort, "--redis", "", "--spaces", exact+":name:exact", "--insecure")
+	create(t, bin, cmd.Args[2:]...)
 	var log testlog.Buffer
 	cmd.Env, cmd.Stderr, cmd.SysProcAttr = []string{}, &log, cluster.ChildAttr()
 	must(t, cmd.Start())

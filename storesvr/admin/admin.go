@@ -43,8 +43,8 @@ type Config struct {
 	RaftTimeout time.Duration
 	// Backups writes this node's scheduled backups.
 	Backups *backup.Keeper
-	// EarlierData reports whether this node has found data from before the bootstrap. It may be nil.
-	EarlierData func() bool
+	// CheckNoBackups returns an error unless this node's backups allow the cluster to be declared new.
+	CheckNoBackups func(context.Context) error
 	// UploadFailure says why the backups do not reach their bucket. It may be nil.
 	UploadFailure func() string
 	// NewestUpload returns the bucket's folder, and the time of this node's newest backup in it. It may be nil.
@@ -60,8 +60,6 @@ type Config struct {
 	// InitialAdmin names the administrator created at bootstrap. Restoring a backup replaces this
 	// user with the backup's users.
 	InitialAdmin string
-	// BootstrapsAlone is true if the store is configured to bootstrap a Set with no other members.
-	BootstrapsAlone bool
 	// Spaces are the spaces that the store's configuration declares.
 	Spaces []terms.Space
 }

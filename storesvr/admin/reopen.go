@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -47,6 +48,31 @@ func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetRe
 		}
 	}
 	return c, nil
+}
+
+// openAsNew opens a first Set that was bootstrapped closed, without a margin. It waits for no lease, because
+// such a Set has never granted one.
+func (t thisSet) openAsNew(ctx context.Context) error {
+	if _, err := t.leading(); err != nil {
+		return err
+	}
+	if err := t.cfg.CheckNoBackups(ctx); err != nil {
+		return status.Invalidf("nothing was opened: %v", err)
+	}
+	first, err := t.group.Scan(disk.Filter{}, terms.Key{}, 1)
+	switch m := &first.Meta; {
+	case err != nil:
+		return err
+	case !status.AwaitsRestore(m.Closed) || m.Directory == nil || len(m.Directory.Map.Sets) > 1:
+		return status.Invalidf("set %s is not the only Set of a cluster that has never served, so it cannot start at 1: see seqctl status", t.cfg.Set)
+	case len(first.Records) > 0:
+		return status.Invalidf("set %s has counters from a restore or an import, so it is not new: finish the restore, or pass --margin", t.cfg.Set)
+	}
+	if _, err := t.leader.Decree(ctx, state.Reopen{}); err != nil {
+		return err
+	}
+	t.log.Warn("set opened as a new cluster")
+	return nil
 }
 
 // witnessedGrowth estimates how many issued numbers the stores have lost. It compares the total

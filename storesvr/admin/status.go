@@ -128,7 +128,7 @@ func (o overview) addBackups(set *seqpb.SetStatus) {
 }
 
 func (o overview) report(m *state.Meta) *seqpb.NodeReport {
-	r := &seqpb.NodeReport{BootstrapsAlone: o.cfg.BootstrapsAlone}
+	r := &seqpb.NodeReport{}
 	disk := o.group.Speeds().Disk
 	r.LogWriteUs, r.DiskSlow = uint64(disk.Typical.Microseconds()), disk.Slow
 	if disk.Stalled {
@@ -141,10 +141,6 @@ func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 		r.RedirectedMsAgo = uint64(max(ago.Milliseconds(), 1))
 	}
 	r.BackupCovers, r.BackupOutdated = o.BackupCoverage()
-	if status.AwaitsRestore(m.Closed) && o.cfg.EarlierData != nil && o.cfg.EarlierData() {
-		// Such a Set has issued nothing, so it needs no backup. Release 0.8 would otherwise ask for one.
-		r.BackupCovers, r.BackupOutdated = true, status.EarlierData
-	}
 	if k := o.cfg.Backups; k != nil && k.Every() > 0 {
 		made, failure := k.Newest()
 		if failure == "" && o.cfg.UploadFailure != nil {

@@ -32,6 +32,10 @@ func (t thisSet) CloseSet(ctx context.Context, q *seqpb.CloseSetRequest) (rep *s
 // ReopenSet puts a closed Set back in service, after adding a safety margin to every counter.
 func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep *seqpb.ReopenSetReply, err error) {
 	rep = &seqpb.ReopenSetReply{}
+	if q.NewCluster {
+		defer t.audit(ctx, "reopen set", "as a new cluster", &rep.Refusal, &err)
+		return rep, t.openAsNew(ctx)
+	}
 	defer t.audit(ctx, "reopen set", fmt.Sprintf("with a margin of %d", q.Margin), &rep.Refusal, &err)
 	if q.Margin == 0 {
 		return rep, status.Invalidf("a margin of 0 could issue numbers again: the margin must be at least 1")

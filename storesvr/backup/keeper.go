@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -34,6 +35,8 @@ type KeeperConfig struct {
 	// Set and Node identify the store that is backed up.
 	Set, Node string
 	Logger    *zap.Logger
+	// CheckRoom, if not nil, returns an error if a backup must not grow by that many bytes.
+	CheckRoom func(bytes uint64) error
 }
 
 // Keeper writes scheduled backups of a running store.
@@ -267,9 +270,15 @@ func (k *Keeper) write(ctx context.Context) (err error) {
 	if err := durable.MkdirAll(k.cfg.Dir, 0o700); err != nil {
 		return err
 	}
+	k.removeUnfinished()
 	path := filepath.Join(k.cfg.Dir, k.policy().Name(time.Now()))
 	if err := File(path, func(w io.Writer) error {
-		h, err = Write(ctx, w, k.cfg.Set, k.from)
+		// Check before the store takes the snapshot from which the backup is made.
+		limited := &roomWriter{w: w, check: k.cfg.CheckRoom}
+		if err := limited.claim(1); err != nil {
+			return err
+		}
+		h, err = Write(ctx, limited, k.cfg.Set, k.from)
 		return err
 	}); err != nil {
 		return err
@@ -282,6 +291,18 @@ func (k *Keeper) write(ctx context.Context) (err error) {
 		}
 	}
 	return nil
+}
+
+// removeUnfinished deletes the temporary files of backups that a crash has interrupted.
+func (k *Keeper) removeUnfinished() {
+	entries, _ := os.ReadDir(k.cfg.Dir)
+	for _, e := range entries {
+		stem, _, _ := strings.Cut(strings.TrimPrefix(e.Name(), "."), retention.Suffix)
+		name := stem + retention.Suffix
+		if _, own := k.policy().Time(name); own && strings.HasPrefix(e.Name(), durable.TempPrefix(name)) {
+			_ = os.Remove(filepath.Join(k.cfg.Dir, e.Name())) // It only wastes space if it stays.
+		}
+	}
 }
 
 // replacedBy returns the names of the files to which retention applies, now that the newest one exists.

@@ -89,6 +89,9 @@ func (d *Dir) open(want Identity, o Options) error {
 		}
 	}
 	d.identity = id
+	if err := usePermit(d.Path, id); err != nil {
+		return err
+	}
 	if id.Formatted {
 		if err := d.checkDataFilesExist(); err != nil {
 			return err
@@ -297,9 +300,9 @@ func (d *Dir) SaveIdentity(learn func(*Identity)) error {
 		return err
 	}
 	d.mu.Lock()
-	defer d.mu.Unlock()
 	d.identity = id
-	return nil
+	d.mu.Unlock()
+	return usePermit(d.Path, id)
 }
 
 // Close closes the open files and unlocks the directory. It does not flush.

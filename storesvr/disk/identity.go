@@ -122,8 +122,7 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 // bootstrap ID are compared only if both sides have them.
 func (id Identity) Check(dir string, want Identity) error {
 	path := filepath.Join(dir, files.IdentityFile)
-	const remedy = "correct the setting, or point the node at its own directory; " +
-		"on an empty one, numbers restart at 1 unless other stores have them"
+	const remedy = "correct the setting, or point the node at its own directory"
 	for _, c := range []struct{ what, found, want string }{
 		{"cluster", id.Cluster, want.Cluster},
 		{"set", id.Set, want.Set},

@@ -65,6 +65,9 @@ type Config struct {
 	// NewerBackup returns the path of a backup that is newer than the given state, or "" if there
 	// is none. It is optional.
 	NewerBackup func(*state.State) string
+	// NewerUpload is like NewerBackup for the bucket and the current state. While the answer is unknown,
+	// whyUnknown says why, and this store does not serve. It is optional, and must not block.
+	NewerUpload func() (name, whyUnknown string)
 }
 
 // Duty is a background task that runs while this node is the leader. It must return when ctx ends.
@@ -170,6 +173,16 @@ func (l *Leader) acting() *term {
 	return nil
 }
 
+// Waits says why this store does not act although it is the Raft leader, or returns "".
+func (l *Leader) Waits() string {
+	if t := l.term.Load(); t != nil {
+		if why := t.waits.Load(); why != nil {
+			return *why
+		}
+	}
+	return ""
+}
+
 // Address returns the RPC address of the current leader, or "" if it is unknown.
 func (l *Leader) Address() string {
 	id := l.group.Status().Leader
@@ -216,6 +229,9 @@ func (l *Leader) Refusal() *seqpb.Refusal {
 	leader := l.Address()
 	switch leader {
 	case l.cfg.Self.RPCAddr:
+		if why := l.Waits(); why != "" {
+			return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%s", why)
+		}
 		// This store is the Raft leader, but is still starting up or is shutting down.
 		return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "this store has just become the leader")
 	case "":

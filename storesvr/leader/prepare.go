@@ -4,9 +4,11 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -22,18 +24,27 @@ func (t *term) prepare() bool {
 		}
 		return false
 	}
-	var founded, interrupted, converted bool
+	var founded, interrupted, converted, open bool
 	var stores map[string]state.StoreNode
 	var newer string
 	if err := l.group.Read(func(st *state.State) {
 		founded, stores = st.Meta.Genesis.Sections != 0, maps.Clone(st.Meta.Stores)
 		converted = founded && st.Lease == 0
 		interrupted = founded && !converted && len(stores) == 0
-		if founded && st.Closed == "" && l.cfg.NewerBackup != nil {
+		open = founded && st.Closed == ""
+		if open && l.cfg.NewerBackup != nil {
 			newer = l.cfg.NewerBackup(st)
 		}
 	}); err != nil {
 		return false
+	}
+	place := l.cfg.Self.ID
+	if open && !interrupted && newer == "" && l.cfg.NewerUpload != nil {
+		var ok bool
+		if newer, ok = t.awaitBucket(); !ok {
+			return false
+		}
+		place = "the backup_url of " + place
 	}
 	var todo []state.Command
 	if !founded || interrupted {
@@ -52,7 +63,7 @@ func (t *term) prepare() bool {
 		todo = l.completeFormat1()
 	}
 	if newer != "" {
-		reason := status.NewerBackup(l.cfg.Self.ID, filepath.Base(newer))
+		reason := status.NewerBackup(place, filepath.Base(newer))
 		t.log.Error("the set is closed", zap.String("reason", reason))
 		todo = append(todo, state.Close{Reason: reason})
 	}
@@ -70,7 +81,34 @@ func (t *term) prepare() bool {
 		t.log.Warn("the sessions of stopped nodes could not be marked", zap.Error(err))
 		return false
 	}
+	l.group.MarkVerified()
 	return true
+}
+
+const (
+	bucketPoll = 20 * time.Millisecond
+	// bucketPatience is how long a leader waits for the bucket before it logs that.
+	bucketPatience = 5 * time.Second
+)
+
+// awaitBucket returns the name of an uploaded backup that is newer than the Set's data, or "". It returns
+// false if the term ends before that is known.
+func (t *term) awaitBucket() (newer string, ok bool) {
+	defer t.waits.Store(nil)
+	for began, told := time.Now(), false; ; {
+		newer, whyUnknown := t.l.cfg.NewerUpload()
+		if whyUnknown == "" {
+			return newer, true
+		}
+		t.waits.Store(&whyUnknown)
+		if !told && time.Since(began) >= bucketPatience {
+			told = true
+			t.log.Warn("waiting for the bucket", zap.String("why", whyUnknown))
+		}
+		if !notify.Pause(t.ctx, bucketPoll) {
+			return "", false
+		}
+	}
 }
 
 // registrations returns the commands that record this store's addresses, and add the configured

@@ -42,7 +42,9 @@ type term struct {
 	bootstrap Founding
 	duties    []Duty
 	ready     atomic.Bool
-	wake      chan struct{}
+	// waits says why prepare waits for the bucket. It is nil otherwise.
+	waits atomic.Pointer[string]
+	wake  chan struct{}
 	// directivesChanged is signaled when the section assignments to send to AllocSvrs may have
 	// changed.
 	directivesChanged *notify.Signal

@@ -27,8 +27,8 @@ import (
 // Members that were added later are not polled. If they are running, they contact this node within
 // one election, so the node waits that long.
 //
-// If all members have lost their disks, only backups show that the Set existed. No member bootstraps
-// it open while any of them has not finished looking for backups.
+// If all members have lost their disks, nothing shows that the Set existed. It is therefore
+// bootstrapped closed, unless every initial member knows that it is new (Config.LostData).
 //
 // All initial members may bootstrap concurrently, because they write the same first entry. A member
 // that finds the Set already running waits for the leader to contact it.
@@ -47,8 +47,8 @@ const (
 )
 
 // FoundClosed reports whether a newly bootstrapped Set must stay out of service until it is
-// restored from a backup. A request from one initial member is enough, because the others may not
-// know that backups exist.
+// restored from a backup. A request from one initial member is enough, because the others may
+// wrongly take the Set for a new one.
 func (g *Group) FoundClosed() bool {
 	closed, _ := g.BootstrapMode()
 	return closed
@@ -60,10 +60,10 @@ func (g *Group) BootstrapMode() (closed bool, whyUnknown string) {
 	if g.cfg.FoundClosed || g.host.peerWantsClosed.Load() {
 		return true, ""
 	}
-	if g.cfg.EarlierBackups == nil {
+	if g.cfg.LostData == nil {
 		return false, ""
 	}
-	return g.cfg.EarlierBackups()
+	return g.cfg.LostData()
 }
 
 func (h *host) firstMembers() (c raft.Configuration) {
@@ -152,7 +152,7 @@ func (h *host) pollInitialMembers() string {
 	}
 	wg.Wait()
 	blockers := h.bootstrapBlockers()
-	if _, whyUnknown := h.BootstrapMode(); len(blockers) == 0 { // Backups do not matter if a peer has the data.
+	if _, whyUnknown := h.BootstrapMode(); len(blockers) == 0 { // The mode does not matter if a peer has the data.
 		reasons = append(reasons, whyUnknown)
 	}
 	reasons = slices.DeleteFunc(append(reasons, blockers...), func(r string) bool { return r == "" })
@@ -169,8 +169,6 @@ func (h *host) pollInitialMember(s raft.Server, own []string) string {
 		return fmt.Sprintf("%s has not confirmed that it is also empty (%v): start it or, if it is gone for good, use seqsvr recover", s.ID, err)
 	case p.Unborn && !slices.Equal(p.Founders, own):
 		return fmt.Sprintf("%s would bootstrap it with %v, this node with %v: give both the same peers and bootstrap", s.ID, p.Founders, own)
-	case p.Unborn && p.SeeksBackups && !h.FoundClosed():
-		return fmt.Sprintf("%s is still looking for backups of the Set, and its log says why", s.ID)
 	}
 	return ""
 }

@@ -52,10 +52,12 @@ type Config struct {
 	// FoundClosed requests that a new Set serve nothing until it is restored or reopened. It takes
 	// effect even if another store bootstraps the Set.
 	FoundClosed bool
-	// EarlierBackups, if not nil, reports whether backups of the Set exist, which has the effect of
-	// FoundClosed. While that is unknown, whyUnknown says why, and no Set is bootstrapped open. It must not
-	// block.
-	EarlierBackups func() (found bool, whyUnknown string)
+	// LostData, if not nil, reports whether an empty Set may have issued numbers before, which has the
+	// effect of FoundClosed. While that is unknown, whyUnknown says why, and this node bootstraps nothing.
+	// It must not block.
+	LostData func() (lost bool, whyUnknown string)
+	// HasBucket says that a leader may wait for a bucket until the Set is verified. See Group.Verified.
+	HasBucket bool
 	// Timeout is how long a follower waits to hear from the leader before it starts an election.
 	Timeout time.Duration
 	// SnapshotThreshold, TrailingLogs and SnapshotInterval are documented in storesvr.Config.

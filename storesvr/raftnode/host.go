@@ -37,6 +37,9 @@ type host struct {
 	// peerWantsClosed is set once a peer has requested that a new Set serve nothing until it is
 	// restored.
 	peerWantsClosed atomic.Bool
+	// verified is set by MarkVerified, on this node or on a peer. markedVerified is closed in the first case.
+	verified       atomic.Bool
+	markedVerified chan struct{}
 	// requestsMax maps the ID of each peer to the Preamble.RequestsMax that it last sent.
 	requestsMax sync.Map
 }
@@ -44,12 +47,12 @@ type host struct {
 // Preamble returns the handshake message to send to the peer with the given ID.
 func (h *host) Preamble(to string) raftnet.Preamble {
 	id := h.st.Identity.Identity()
-	closed, whyUnknown := h.BootstrapMode()
+	closed, _ := h.BootstrapMode()
 	return raftnet.Preamble{
 		Cluster: h.cfg.Cluster, Set: h.cfg.Set, Node: h.cfg.ID, Founding: id.Founding,
 		Unborn: h.hasNoData(&id), Founders: h.founders(), Members: h.members(), Marks: id.Marks, Seen: id.Seen[to],
 		Idle: h.idle(), Page: h.compared.digest(), MaxVersion: state.MaxVersion, RequestsMax: h.cfg.RequestsMax,
-		FoundClosed: id.Founding == "" && closed, SeeksBackups: id.Founding == "" && whyUnknown != "",
+		FoundClosed: id.Founding == "" && closed, Unverified: !h.Verified(),
 	}
 }
 
@@ -90,6 +93,9 @@ func (h *host) Meet(in raftnet.Preamble) error {
 		h.requestsMax.Store(raft.ServerID(in.Node), in.RequestsMax)
 		if in.FoundClosed {
 			h.peerWantsClosed.Store(true)
+		}
+		if in.Founding != "" && !in.Unverified {
+			h.verified.Store(true)
 		}
 	}
 	if err == nil && !own.Marks.Remember(in.Seen) {

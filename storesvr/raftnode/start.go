@@ -27,7 +27,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
 	g.admit = g.admitEntry
 	g.wantHeartbeats, g.verifyTurn = make(chan struct{}, 1), make(chan struct{}, 1)
 	g.compared = newComparison(g)
-	g.host = &host{Group: g, existingMembers: map[string]string{}, reportedAddrs: map[string]string{}}
+	g.host = &host{Group: g, existingMembers: map[string]string{}, reportedAddrs: map[string]string{}, markedVerified: make(chan struct{})}
 	if err := g.start(tr); err != nil {
 		return nil, errors.Join(err, guard.CloseTransport(tr), st.Close())
 	}
@@ -90,6 +90,9 @@ func (g *Group) start(tr raft.Transport) error {
 		g.introducer.SetHost(g.host)
 	}
 	g.wg.Go(g.host.runPeerExchange)
+	if g.cfg.HasBucket {
+		g.wg.Go(g.announceVerified)
+	}
 	g.wg.Go(g.compared.run)
 	g.wg.Go(g.compactByBytes)
 	g.wg.Go(g.enableWAL)
@@ -166,13 +169,12 @@ func (g *Group) catchUp() error {
 	if err != nil {
 		return fmt.Errorf("read the raft log: %w", err)
 	}
-	const remedy = "move the whole directory away and start the node again, so that it takes the state from its peers"
 	if first > snapIndex+1 {
-		return &files.MissingError{Path: "raft log", Remedy: remedy,
+		return &files.MissingError{Path: "raft log", Remedy: files.RemedyWipe,
 			Reason: fmt.Sprintf("it begins at entry %d, but the newest snapshot is of %d", first, snapIndex)}
 	}
 	if applied := g.fsm.appliedIndex(); applied > max(last, snapIndex) {
-		return &files.MissingError{Path: "raft log", Remedy: remedy,
+		return &files.MissingError{Path: "raft log", Remedy: files.RemedyWipe,
 			Reason: fmt.Sprintf("it ends at entry %d, but %d was applied, so %s or %s has lost a write",
 				max(last, snapIndex), applied, files.RaftFile, files.WALFile)}
 	}

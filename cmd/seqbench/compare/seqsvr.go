@@ -71,7 +71,7 @@ func (s *seqsvrCluster) start(ctx context.Context) (err error) {
 		args := []string{
 			"run", "--node", name, "--peers", seqsvrPeers(box), "--listen", box.addr(i),
 			"--redis=", "--http=" + httpAddr, "--data", box.file(name), "--arena-dir", box.shm,
-			"--raft-timeout", failureTimeout.String(),
+			"--raft-timeout", failureTimeout.String(), "--backup-dir=", // No other system makes backups during a run.
 		}
 		if s.exact {
 			// A switch would not do: for a minute after it, calls with request IDs go through their keys' owners.
@@ -84,6 +84,9 @@ func (s *seqsvrCluster) start(ctx context.Context) (err error) {
 		}
 		if s.tls.CA != "" {
 			args = append(args, "--tls-dir", box.file("tls", name), "--initial-admin", "admin")
+		}
+		if _, err := box.output("seqsvr", append([]string{"create"}, args[1:]...)...); err != nil {
+			return err
 		}
 		if err := box.spawn(name, "seqsvr", args...); err != nil {
 			return err

@@ -33,9 +33,9 @@ type reopenJSON struct {
 func ReopenCommand(a *app.App) *cobra.Command {
 	var margin restores.MarginFlag
 	var age time.Duration
-	var yes bool
+	var yes, isNew bool
 	c := &cobra.Command{
-		Use:   "reopen (--age DURATION | --margin N)",
+		Use:   "reopen (--age DURATION | --margin N | --new)",
 		Short: "Open closed Sets, advancing every counter past what may have been issued",
 		Long: `Open closed Sets, advancing every counter past what may have been issued.
 
@@ -44,11 +44,17 @@ margin is estimated as for seqctl restore, and increased if surviving AllocSvrs 
 growth; --margin sets it directly. Use seqctl restore instead if there is a newer backup.
 
 A Set that waits for a restore has no data, so --age is refused. If no backup exists,
-import your counters and open it with --margin.`,
+import your counters and open it with --margin.
+
+--new opens a cluster whose nodes were first started without seqsvr create. Its counters
+start at 1. It refuses if the Set has counters, or if its leader finds backups.`,
 		Example: `  seqctl reopen --age 26h
   seqctl reopen --margin 1000000000 --yes`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if isNew {
+				return openAsNew(a, c, yes)
+			}
 			if (margin == 0) == (age <= 0) {
 				return cli.Usagef("pass the age of the stores' data (--age 26h), or the amount to add to every counter (--margin N)")
 			}
@@ -57,8 +63,35 @@ import your counters and open it with --margin.`,
 	}
 	c.Flags().Var(&margin, "margin", "amount to add to every counter")
 	c.Flags().DurationVar(&age, "age", 0, "age of the stores' data")
+	c.Flags().BoolVar(&isNew, "new", false, "the cluster has never issued a number: open it without a margin")
+	c.MarkFlagsMutuallyExclusive("new", "margin")
+	c.MarkFlagsMutuallyExclusive("new", "age")
 	app.YesFlag(c, &yes)
 	return c
+}
+
+// openAsNew succeeds for a cluster that is open already, so that a job can repeat it.
+func openAsNew(a *app.App, c *cobra.Command, yes bool) error {
+	list, err := operations.AllSets(c.Context(), a, "")
+	if err != nil {
+		return err
+	}
+	at := slices.IndexFunc(list, func(s answers.Set) bool { return s.Closed != "" })
+	if at < 0 {
+		fmt.Fprintln(a.Err, "the cluster is open already: nothing was changed")
+		return nil
+	}
+	s := &list[at]
+	if err := a.Confirm(c, yes, "open "+s.Name+" as a new cluster, whose counters start at 1"); err != nil {
+		return err
+	}
+	if _, err := reopenSet(c.Context(), a, s, &seqpb.ReopenSetRequest{NewCluster: true}); err != nil {
+		return app.OneLine(err)
+	}
+	if !a.AsJSON(reopenJSON{Set: s.Name}) {
+		fmt.Fprintf(&a.Out, "%s is open as a new cluster\n", s.Name)
+	}
+	return nil
 }
 
 func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, yes bool) error {

@@ -14,8 +14,6 @@ const (
 	trialFlags = "--node trial --cluster trial --data srv/trial --backup-dir backups"
 	// besideTrial is for a node of another name that gets the trial node's machine.
 	besideTrial = "--data srv/n1 --backup-dir backups"
-	startAgain  = "to start again at 1, stop all nodes, rename the data directory of each, " +
-		"and start them with a new backup_dir and backup_url"
 )
 
 // leaveTrial leaves the data and the backups of a stopped node on the first machine, and returns their checksums.
@@ -34,7 +32,8 @@ func (n *network) expectUnchanged(dirs, before string) {
 	}
 }
 
-// startBesideTrial starts three nodes with the given backup_dir. Only the first one sees the trial's data.
+// startBesideTrial starts three nodes with the given backup_dir. Only the first one sees the trial's data, so
+// only its create command is refused.
 func (n *network) startBesideTrial(backups string) {
 	n.nodes = nil
 	for i, data := range []string{"srv/n1", "second/n2", "third/n3"} {
@@ -44,7 +43,7 @@ func (n *network) startBesideTrial(backups string) {
 }
 
 func TestAdviceOfBootstrapBesideOtherData(t *testing.T) {
-	refused := "timeout 60 " + plain(1, "n1", besideTrial)
+	refused := createLine(plain(1, "n1", besideTrial))
 	eachIsolated(t, map[string]func(*network){
 		"UseThatData": func(n *network) {
 			n.leaveTrial()
@@ -82,24 +81,11 @@ func TestAdviceOfBootstrapBesideOtherData(t *testing.T) {
 		},
 		"RestoreItWithPeers": func(n *network) {
 			n.leaveTrial()
+			n.run(n.advice(refused, "seqctl backup [^,]+"))
 			n.startBesideTrial("backups")
 			n.awaitClosed()
-			n.run(strings.Replace(n.nodes[0].logged(`seqctl backup \S+ --data OTHER`), "OTHER", "srv/trial", 1))
-			n.run(asCommand(n.nodes[0].logged("seqctl restore [^;]+")) + " --yes")
+			n.run(ctlAt(1) + "restore FILE --yes")
 			n.expectAbove(issued, 1)
-		},
-		"StartAgainWithPeers": func(n *network) {
-			before := n.leaveTrial()
-			n.startBesideTrial("backups")
-			n.nodes[0].logged(startAgain + ", after renaming the other directory too")
-			n.eventually(ctlAt(2) + "status -o json | grep 'were found on n1;.*" + startAgain + "'")
-			n.run("! " + ctlAt(2) + "status | grep 'needs a new backup'")
-			stop(n.nodes...)
-			n.run("for dir in srv/trial srv/n1 second/n2 third/n3; do mv $dir $dir.aside; done")
-			n.startBesideTrial("new")
-			awaitReady(n.nodes...)
-			n.expectNext(1)
-			n.expectUnchanged("srv/trial.aside backups", before)
 		},
 	})
 }
@@ -123,49 +109,78 @@ func (n *network) startBucket() *buckettest.Memory {
 
 func TestAdviceOfBootstrapWithoutData(t *testing.T) {
 	eachIsolated(t, map[string]func(*network){
+		"MountTheVolume": func(n *network) {
+			node := n.serve("--data volume/n1")
+			n.expectNext(1)
+			stop(node)
+			n.run("mv volume unmounted")
+			n.run("timeout 60 "+node.line+" || test $? = 2", "mount its volume")
+			n.run("test ! -e volume; mv unmounted volume")
+			n.advice(createLine(node.line), "has data already")
+			startAll(node)
+			n.expectNext(2)
+		},
+		"MountTheVolumesOfAllPeers": func(n *network) {
+			n.startPlain("")
+			n.expectNext(1)
+			stop(n.nodes...)
+			n.run("for dir in 10.0.0.[123]/lib/data; do mv $dir $dir.unmounted; done")
+			for _, node := range n.nodes {
+				node.start()
+			}
+			n.eventually(ctlAt(1) + "status -o json | grep 'stop them and mount those'")
+			stop(n.nodes...)
+			n.run("for dir in 10.0.0.[123]/lib/data; do rm -r $dir; mv $dir.unmounted $dir; done")
+			startAll(n.nodes...)
+			n.expectNext(2)
+		},
+		"OpenPeersThatWereStartedWithoutCreate": func(n *network) {
+			for i := 1; i <= 3; i++ {
+				n.nodes = append(n.nodes, n.startOnly(plain(i, fmt.Sprint("n", i), plainPeers)))
+			}
+			n.awaitClosed()
+			open := asCommand(n.nodes[0].logged("seqctl reopen --new")) + " --yes"
+			n.run(open, "open as a new cluster")
+			n.run(ctlAt(1)+"--timeout 1m -o json alloc 7", `"first":1,`, `"discontinuity":false`)
+			n.run(open, "open already")
+			n.expectNext(2)
+			n.eventually(ctlAt(1) + "status --check")
+		},
 		"StartAgainBesideBackups": func(n *network) {
 			n.save("backups/other.seqbackup", lostSet(), 0)
 			before := n.checksums("backups")
-			node := n.startClosed("--data srv/n1 --backup-dir backups")
-			node.logged(startAgain)
-			stop(node)
-			n.run("mv srv/n1 srv/aside")
-			n.serve("--data srv/n1 --backup-dir new")
+			n.advice(createLine(plain(1, "n1", "--backup-dir backups")), "to start again at 1, set a new backup_dir")
+			n.serve("--backup-dir new")
 			n.expectNext(1)
 			n.expectUnchanged("backups", before)
 		},
 		"StartAgainBesideABucket": func(n *network) {
 			theirs, own := n.startBucket(), n.startBucket()
 			theirs.Put("s1-n1-old.seqbackup", []byte("of another cluster"))
-			node := n.startClosed(`--data srv/n1 --backup-dir backups --backup-url "` + theirs.URL + `"`)
-			node.logged("the bucket has backups.*" + startAgain)
-			stop(node)
-			n.run("mv srv/n1 srv/aside")
-			n.serve(`--data srv/n1 --backup-dir new --backup-url "` + own.URL + `"`)
+			n.advice(createLine(plain(1, "n1", `--backup-url "`+theirs.URL+`"`)), "s1-n1-old.seqbackup.*set a new backup_dir and backup_url")
+			n.serve(`--backup-url "` + own.URL + `"`)
 			n.expectNext(1)
 			if names := theirs.Names(); len(names) != 1 {
 				n.Fatalf("the other cluster's bucket has %v", names)
 			}
 		},
-		"StartOnceWithoutTheBucket": func(n *network) {
+		"StartWithoutTheBucket": func(n *network) {
 			n.settings = buckettest.Env()
-			node := n.start(plain(1, "n1", `--backup-dir backups --backup-url "s3://b1b/c?endpoint=http://127.0.0.1:1"`))
-			node.logged("start it once without backup_url")
+			unreachable := plain(1, "n1", `--backup-url "s3://b1b/c?endpoint=http://127.0.0.1:1"`)
+			n.advice(createLine(unreachable), "make the bucket readable")
+			stop(n.serve(""))
+			node := n.startOnly(unreachable)
+			node.logged("start the stores without backup_url")
 			node.kill()
-			once := n.serve("--backup-dir backups")
+			n.serve("")
 			n.expectNext(1)
-			stop(once)
-			startAll(node)
-			n.expectNext(2)
 		},
 		"RecoverFromTheBackups": func(n *network) {
 			n.save("backups/own.seqbackup", lostSet(), 0)
-			node := n.startClosed("--backup-dir backups")
-			node.logged("waits for seqctl restore or seqsvr recover")
-			n.advice(recoverLine(node, ""), "stop this node before you recover it")
-			stop(node)
+			node := &process{s: n.shell, line: plain(1, "n1", "--backup-dir backups")}
+			n.advice("timeout 60 "+node.line, "if the data is lost, use seqsvr recover")
 			n.run(recoverLine(node, "--backup "+n.advice(recoverLine(node, ""), `with --backup, such as (\S+)`)))
-			startAll(node)
+			awaitReady(n.startOnly(node.line))
 			n.expectAbove(issued, 1)
 		},
 		"StartThePeersAlike": func(n *network) {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/bucket/buckettest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
 )
 
 // loopbackCluster is three nodes that upload their backups. Each has a directory for all its disks.
@@ -27,12 +26,6 @@ type loopbackCluster struct {
 }
 
 func newLoopbackCluster(t *testing.T, endpoint string) *loopbackCluster {
-	c := startLoopbackCluster(t, endpoint)
-	awaitReady(c.nodes...)
-	return c
-}
-
-func startLoopbackCluster(t *testing.T, endpoint string) *loopbackCluster {
 	c := &loopbackCluster{shell: newShell(t)}
 	c.settings = append(c.settings, buckettest.Env()...)
 	c.settings = append(c.settings, "AWS_ENDPOINT_URL=http://"+endpoint)
@@ -49,6 +42,7 @@ func startLoopbackCluster(t *testing.T, endpoint string) *loopbackCluster {
 	for _, own := range flags {
 		c.nodes = append(c.nodes, c.start("seqsvr run --backup-url s3://backups/chat --peers "+strings.Join(peers, ",")+" "+own))
 	}
+	awaitReady(c.nodes...)
 	return c
 }
 
@@ -107,7 +101,7 @@ func TestClusterIsRestoredFromTheBucketAlone(t *testing.T) {
 	c.allocAbove(last)
 }
 
-func TestUnreachableBucketDelaysOnlyASetWithoutData(t *testing.T) {
+func TestUnreachableBucketDelaysOnlyARestartOfAllStores(t *testing.T) {
 	testenv.Long(t)
 	var outage atomic.Bool
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: buckettest.Start(t)})
@@ -123,41 +117,37 @@ func TestUnreachableBucketDelaysOnlyASetWithoutData(t *testing.T) {
 	last := c.allocAbove(5_000_000_000)
 	c.eventually("seqctl verify s3://backups/chat | grep ' 1 keys'")
 
-	// Nodes with data start and serve, and so does one that has lost its disk.
+	// A rolling restart goes on serving, also with a node that has lost its disk.
 	outage.Store(true)
-	stop(c.nodes...)
-	c.run("rm -r m3; mkdir -p m3/shm")
-	startAll(c.nodes...)
-	last = c.allocAbove(last)
+	for i, p := range c.nodes {
+		if stop(p); i == 2 {
+			c.run("rm -r m3; mkdir -p m3/shm")
+		}
+		startAll(p)
+		last = c.allocAbove(last)
+	}
 	c.eventually(c.ctl + "status | grep 'the bucket s3://backups/chat is not up to date'")
 	c.fails(c.ctl+"status --check", "backups fail on")
 
-	// The first two nodes have no bucket, so only the third can make them wait.
-	c.loseEverything()
-	for _, p := range c.nodes[:2] {
-		p.line += " --backup-url="
-	}
+	stop(c.nodes...)
 	for _, p := range c.nodes {
-		p.log = &testlog.Buffer{}
 		p.start()
 	}
-	const whyUnknown = "it is unknown whether s3://backups/chat has backups of the Set"
-	for i, why := range []string{"n3 is still looking for backups", "n3 is still looking for backups", whyUnknown} {
-		c.await(why, func() bool { return strings.Contains(c.nodes[i].log.String(), why) })
-	}
-	c.eventually("curl -s http://" + c.http[2] + "/readyz | grep '" + whyUnknown + ".*found_closed.*without backup_url'")
-
+	c.eventually("curl -s http://" + strings.Join(c.http, "/readyz http://") + "/readyz | grep 'all stores have restarted.*without backup_url'")
+	c.run("! " + c.ctl + "--timeout 2s alloc 7")
 	outage.Store(false)
+	last = c.allocAbove(last)
+
+	// A Set without data is closed whatever the bucket has, so it does not wait.
+	outage.Store(true)
+	c.loseEverything()
+	for _, p := range c.nodes {
+		p.start()
+	}
 	c.eventually(c.ctl + "status | grep 'is closed'")
+	c.fails(c.ctl+"reopen --new --yes", "make the bucket readable")
+	outage.Store(false)
+	c.fails(c.ctl+"reopen --new --yes", "has existed before")
 	c.run(c.ctl + "restore s3://backups/chat --yes")
 	c.allocAbove(last)
-}
-
-func TestFoundClosedOnOneNodeEndsTheWaitForTheBucket(t *testing.T) {
-	c := startLoopbackCluster(t, testenv.FreeAddr(t))
-	c.eventually("curl -s http://" + c.http[0] + "/readyz | grep 'it is unknown whether.*connection refused'")
-	c.nodes[0].kill()
-	c.nodes[0].line += " --found-closed"
-	c.nodes[0].start()
-	c.eventually(c.ctl + "status | grep 'is closed'")
 }

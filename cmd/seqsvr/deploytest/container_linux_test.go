@@ -34,6 +34,15 @@ func TestNodeLimitsItsRuntimeToWhatTheContainerLeaves(t *testing.T) {
 	})
 }
 
+func TestNodeFollowsAResizeOfItsContainer(t *testing.T) {
+	isolated(t, func(n *network) {
+		n.run(limitOf1GiB)
+		n.startAlone("", "--arena-max-mb 64")
+		n.run("cd /sys/fs/cgroup && echo 2147483648 | tee memory.max memory/memory.limit_in_bytes")
+		n.eventually(showRuntimeLimit + " | grep 'limit 1800 MB'")
+	})
+}
+
 func TestAllocSvrLimitsItsRuntimeToWhatTheContainerLeaves(t *testing.T) {
 	isolated(t, func(n *network) {
 		n.run(limitOf1GiB + " && mount -t tmpfs none /dev/shm")

@@ -88,19 +88,25 @@ func (n *network) blocksOf(name, heading string) (blocks []string) {
 	return blocks
 }
 
-// follow runs code blocks from the manual. A line that ends in "# on HOST" starts a server on that
-// host.
+// follow runs code blocks from the manual. A line that ends in "# on HOST" runs on that host, and
+// starts a server unless it is a create command.
 func (n *network) follow(blocks []string) (out string) {
 	servers := regexp.MustCompile(`(?m)^(.*?) +# on (\S+)$`)
 	for _, block := range blocks {
 		out = n.runCommands(servers.ReplaceAllString(block, ""))
 		starts := servers.FindAllStringSubmatch(block, -1)
 		for _, m := range starts {
-			n.nodes = append(n.nodes, n.start(on(m[2], m[1])))
+			if strings.HasPrefix(m[1], "seqsvr create") {
+				n.run(on(m[2], m[1]))
+				continue
+			}
+			n.nodes = append(n.nodes, n.startOnly(on(m[2], m[1])))
 		}
 		awaitReady(n.nodes...)
 		for _, m := range starts {
-			n.repeat(on(m[2], m[1]))
+			if server.MatchString(m[1]) {
+				n.repeat(on(m[2], m[1]))
+			}
 		}
 	}
 	return out

@@ -61,13 +61,12 @@ func TestSingleNodeGrowsToThreeWhileServing(t *testing.T) {
 
 		// Stop the original node: the two new nodes must keep serving. Then restart it with no
 		// data.
-		n.fails(asAdmin+"seqctl status --check", "Set join to the other nodes")
-		n.run("echo 'join: [10.0.0.2, 10.0.0.3]' >> cluster/n1/seqsvr.yaml")
 		stop(n.nodes[0])
 		l.awaitAll()
 		n.run("rm -r 10.0.0.1/lib/seqsvr")
+		n.fails("timeout 60 "+n.nodes[0].line, "set join to them")
+		n.run("echo 'join: [10.0.0.2, 10.0.0.3]' >> cluster/n1/seqsvr.yaml")
 		awaitReady(n.nodes[0].start())
-		n.run(asAdmin + "! seqctl status | grep 'would bootstrap'")
 		stop(n.nodes[1])
 		l.awaitAll()
 		n.run(asAdmin + "seqctl --timeout 30s alloc 7")
@@ -81,6 +80,8 @@ func TestNodeThatLostItsDataWaitsForARestore(t *testing.T) {
 		n.eventually("ls 10.0.0.1/lib/seqsvr/backups/*.seqbackup")
 		stop(n.nodes[0])
 		n.run("rm -r 10.0.0.1/lib/seqsvr/n1")
+		n.fails("timeout 60 "+n.nodes[0].line, "start with found_closed and run seqctl restore")
+		n.run("echo 'found_closed: true' >> cluster/n1/seqsvr.yaml")
 		n.nodes[0].start()
 		n.eventually(on("10.0.0.1", "seqsvr health --config cluster/n1/seqsvr.yaml") + " 2>&1 | grep 'seqctl restore'")
 		n.run(asAdmin + "seqctl --timeout 30s restore all.seqbackup --yes")

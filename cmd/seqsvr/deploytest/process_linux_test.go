@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -116,7 +117,22 @@ type process struct {
 	out, log *testlog.Buffer
 }
 
+// server matches the command of a server that has a store.
+var server = regexp.MustCompile(`\b(seqsvr) run |\b(storesvr) `)
+
+// createLine returns the create command with the settings of a server's command line.
+func createLine(line string) string { return server.ReplaceAllString(line, "$1$2 create ") }
+
+// start starts a process. It first tries the create command of a server, which is refused unless the
+// node is new. A restart with process.start does not.
 func (s *shell) start(line string) *process {
+	if server.MatchString(line) {
+		_, _ = s.try(createLine(line))
+	}
+	return s.startOnly(line)
+}
+
+func (s *shell) startOnly(line string) *process {
 	p := &process{s: s, line: line, log: &testlog.Buffer{}}
 	s.Cleanup(func() {
 		if p.kill(); s.Failed() {

@@ -60,14 +60,15 @@ func (n *network) followReadme() {
 	dev := n.find(readme.next(), `go run \./cmd/(seqsvr [^#]+)`)
 	call, reply, _ := strings.Cut(strings.TrimPrefix(readme.next(), "$ "), "\n")
 	n.run("mount -t tmpfs none /dev/shm")
-	for _, line := range []string{dev, n.find(readme.text, "`(seqsvr run --data [^`]+)`")} {
+	for _, line := range []string{dev, n.find(readme.text, "(seqsvr run --data [^`]+)`")} {
 		server := n.start(line)
 		awaitReady(server)
 		n.run(call, reply)
 		stop(server)
 	}
 
-	deploy := strings.SplitN(readme.next(), "\n", 3)
+	// start runs each node's create command.
+	deploy := strings.SplitN(regexp.MustCompile(`(?m)^seqsvr create .*\n`).ReplaceAllString(readme.next(), ""), "\n", 3)
 	n.run(deploy[0], "counts names in space conv, not in chat")
 	for i := 1; i <= 3; i++ {
 		line := strings.Replace(deploy[1], "/n1/", fmt.Sprintf("/n%d/", i), 1)

@@ -33,8 +33,8 @@ persistence:
 
 # Backups are also uploaded to this folder, such as s3://backups/chat. Add
 # ?endpoint=https://HOST:PORT for a server other than Amazon's.
-# A new cluster is not ready until its pods can list that folder. To correct the URL
-# meanwhile, upgrade with updateStrategy=OnDelete, and delete the pods.
+# A new cluster, or one whose pods have all restarted, is not ready until they can list that folder.
+# To correct the URL meanwhile, upgrade with updateStrategy=OnDelete, and delete the pods.
 backupURL: ""
 # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For an AWS
 # role, leave it empty and name the pods' ServiceAccount instead.

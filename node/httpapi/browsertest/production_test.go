@@ -30,6 +30,7 @@ func initProduction(t *testing.T) *production {
 		list = append(list, fmt.Sprintf("n%d=%s:17100", i+1, c.hosts[i]))
 	}
 	c.shell("seqsvr init --out . --data data --days 90 --spaces uid:uid,conv:name,chat:name:exact --nodes " + strings.Join(list, ","))
+	c.shell("for file in n?/seqsvr.yaml; do seqsvr create --config $file || exit; done")
 	return c
 }
 

@@ -1178,6 +1178,9 @@ type ReopenSetRequest struct {
 	// The margin is a default, which the leader increases if surviving AllocSvrs saw more growth.
 	Estimated bool            `protobuf:"varint,2,opt,name=estimated" json:"estimated,omitempty"`
 	Details   *RestoreDetails `protobuf:"bytes,3,opt,name=details" json:"details,omitempty"`
+
+	// Open a first Set that was bootstrapped closed and has no counters as a new cluster. The margin is 0.
+	NewCluster bool `protobuf:"varint,4,opt,name=new_cluster" json:"new_cluster,omitempty"`
 }
 
 func (x *ReopenSetRequest) Reset() { *x = ReopenSetRequest{} }
@@ -1205,6 +1208,13 @@ func (x *ReopenSetRequest) GetDetails() *RestoreDetails {
 		return x.Details
 	}
 	return nil
+}
+
+func (x *ReopenSetRequest) GetNewCluster() bool {
+	if x != nil {
+		return x.NewCluster
+	}
+	return false
 }
 
 // RestoreDetails is a message of its own so that ReopenSetRequest stays comparable in Go.

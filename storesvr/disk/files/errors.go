@@ -101,7 +101,10 @@ func (e *SnapshotError) Error() string {
 
 func (e *SnapshotError) Unwrap() error { return e.Err }
 
-const RemedyWipe = "move the whole directory away (never a part of it) and start the node again, so that it takes the state from its peers"
+// RemedyWipe is the advice for a directory that cannot be used. A store cannot tell from damaged files
+// whether it has peers, so the advice covers both cases.
+const RemedyWipe = "if other stores of the Set have a quorum, move this directory away (never a part of it) and start the node again, " +
+	"so that it copies their data; otherwise keep the directory, and use seqsvr recover as in docs/operate/recovery.md"
 
 // WrongFormat returns the error for a file whose format this binary does not support.
 func WrongFormat(path string, found, want int) error {

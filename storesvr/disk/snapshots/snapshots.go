@@ -46,6 +46,10 @@ func Open(dir string, retain int, log hclog.Logger) (*Snapshots, error) {
 			return nil, &files.IOError{Path: path, Op: "remove", Err: err}
 		}
 	}
+	// Raft makes its files readable by all, and a snapshot holds the cluster's internal key.
+	if err := durable.MkdirPrivate(s.dir); err != nil {
+		return nil, &files.IOError{Path: s.dir, Op: "restrict access", Err: err}
+	}
 	if s.FileSnapshotStore, err = raft.NewFileSnapshotStoreWithLogger(dir, retain, log); err != nil {
 		return nil, &files.IOError{Path: s.dir, Op: "open", Err: err}
 	}

@@ -1,7 +1,7 @@
 // Package offsite copies a store's backups from its backup directory to a bucket.
 //
 // The store never waits for an upload, so a slow or unreachable bucket delays neither serving nor the local
-// backups.
+// backups. Only a Set whose stores have all restarted waits, for the first listing.
 package offsite
 
 import (
@@ -32,9 +32,8 @@ const (
 	bucketPoll = time.Minute
 	// retryAfter replaces bucketPoll after a round that failed or could not finish its work.
 	retryAfter = 5 * time.Second
-	// searchRetry is the pause after a failed search for a Set's earlier backups (see search.go). It is shorter than
-	// retryAfter, because a new Set cannot start until the search has succeeded.
-	searchRetry = 2 * time.Second
+	// firstRetry replaces retryAfter until the first listing, for which a Set that has restarted waits.
+	firstRetry = time.Second
 )
 
 // Uploader uploads a store's new backups to a folder of a bucket, and deletes the expired ones there. A store without
@@ -51,6 +50,8 @@ type Uploader struct {
 	// newest is the time of this store's newest backup in the bucket, in Unix ms.
 	newest   atomic.Int64
 	contents contents
+	// listed is set once contents has the folder's newest backups.
+	listed atomic.Bool
 	// keepsAll ensures that the bucket's refusal to delete old backups is logged only once.
 	keepsAll sync.Once
 }
@@ -78,6 +79,15 @@ func (u *Uploader) Failure() string {
 		return *failure
 	}
 	return ""
+}
+
+// Unlisted says why NewerThan cannot tell yet whether the bucket has a newer backup. It returns "" once it can.
+func (u *Uploader) Unlisted() string {
+	if u.listed.Load() {
+		return ""
+	}
+	return fmt.Sprintf("all stores have restarted, so the Set serves only once its bucket has shown that their data is current (%.700s): "+
+		"make the bucket readable or, if no disk was rolled back, start the stores without backup_url", cmp.Or(u.Failure(), "it has not answered yet"))
 }
 
 // Failures returns how many rounds have failed since the process started.
@@ -126,6 +136,9 @@ func (u *Uploader) Run(ctx context.Context, own func() Data) {
 			continue
 		}
 		due = time.Now().Add(retryAfter)
+		if !u.listed.Load() {
+			due = time.Now().Add(firstRetry)
+		}
 		u.failures.Add(1)
 		failure := fmt.Sprintf("the bucket %s is not up to date: %v", u.folder.URL.Plain(), err)
 		if errors.Is(err, errObstructed) {
@@ -157,6 +170,9 @@ func (u *Uploader) sync(ctx context.Context, local []string, own func() Data) er
 	}
 	// If some object's metadata cannot be read, the uploads still go ahead, and the error is returned at the end.
 	unread := u.contents.refresh(ctx, u.folder, remote)
+	if unread == nil || bucket.IsDenied(unread) { // Waiting would not lift a denial, which the round reports.
+		u.listed.Store(true)
+	}
 	data := own()
 	// An object can expire only if it is a backup of this Set that is not ahead of the store's data. Its name does
 	// not prove that, because another cluster can use the same names.

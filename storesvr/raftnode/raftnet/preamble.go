@@ -39,8 +39,9 @@ type Preamble struct {
 	// FoundClosed requests that a newly bootstrapped Set stay out of service until it is restored.
 	// Nodes forward the request to their peers until the Set is bootstrapped.
 	FoundClosed bool `json:"found_closed,omitempty"`
-	// SeeksBackups is set while the sender cannot tell whether it will request FoundClosed.
-	SeeksBackups bool `json:"seeks_backups,omitempty"`
+	// Unverified is set from the sender's start until it knows that the Set's data was not rolled back
+	// behind the backups in its bucket.
+	Unverified bool `json:"unverified,omitempty"`
 	// Members maps the members that the sender knows to their Raft addresses.
 	Members map[string]string `json:"members,omitempty"`
 	// Call is a random nonce that identifies this connection. To verify the sender's identity, the

@@ -24,6 +24,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/watchdog"
+	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
 )
 
@@ -80,15 +81,8 @@ which overrides the file. SIGTERM stops gracefully; a second one exits at once. 
 	c.Flags().BoolVar(&checkOnly, "check-config", false, "check the settings, certificates and directories, print the effective configuration with secrets masked, and exit")
 	keys := config.NewKeys(c.Flags(), s.Declare)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		err := keys.Load(file, os.LookupEnv)
-		if err == nil {
-			err = s.Check(keys)
-		}
-		if err == nil && checkOnly {
-			err = s.Preflight(keys)
-		}
-		if err != nil {
-			return cli.Usage(fmt.Errorf("configuration refused: %w", err))
+		if err := load(s, keys, file, checkOnly); err != nil {
+			return err
 		}
 		warnings := keys.Warnings(os.Environ())
 		if checkOnly {
@@ -113,9 +107,28 @@ which overrides the file. SIGTERM stops gracefully; a second one exits at once. 
 				return err
 			}
 		}
-		return serve(c, l, stopTimeout, start)
+		err = serve(c, l, stopTimeout, start)
+		if errors.Is(err, node.ErrRefused) || errors.Is(err, node.ErrNoData) {
+			return cli.Usage(err) // exit with status 2, so that systemd does not restart the node
+		}
+		return err
 	}
 	return c
+}
+
+// load reads and validates the settings. With preflight, it also checks them against this machine.
+func load(s Settings, keys *config.Keys, file string, preflight bool) error {
+	err := keys.Load(file, os.LookupEnv)
+	if err == nil {
+		err = s.Check(keys)
+	}
+	if err == nil && preflight {
+		err = s.Preflight(keys)
+	}
+	if err != nil {
+		return cli.Usage(fmt.Errorf("configuration refused: %w", err))
+	}
+	return nil
 }
 
 // OutliveLogReader makes a write to a closed stdout or stderr fail, instead of ending the process.
@@ -269,17 +282,4 @@ func Listen(addrs ...string) ([]net.Listener, error) {
 		lns[i] = ln
 	}
 	return lns, nil
-}
-
-// Advertised returns the address to publish for ln: addr, with port 0 replaced by the actual port.
-// It returns "" if ln is nil.
-func Advertised(ln net.Listener, addr string) string {
-	if ln == nil {
-		return ""
-	}
-	if host, port, err := net.SplitHostPort(addr); err == nil && port == "0" {
-		_, port, _ = net.SplitHostPort(ln.Addr().String())
-		return net.JoinHostPort(host, port)
-	}
-	return addr
 }

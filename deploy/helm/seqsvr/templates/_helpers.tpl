@@ -165,3 +165,71 @@ disruption budgets do not apply to it. So refuse an upgrade that could take the 
 {{- $hosts := prepend (.Values.config.http_allowed_hosts | default list) (printf "%s.%s" .Release.Name .Release.Namespace) }}
 {{- mergeOverwrite $config $given (dict "http_allowed_hosts" $hosts) | toYaml }}
 {{- end }}
+
+{{/*
+Not empty if this rendering may declare the cluster new: only in "helm install" itself, and only if the
+release has no volume claims yet. "helm template" also counts as an installation, but its lookups are
+empty, whereas a real one returns a list even of no claims.
+*/}}
+{{- define "seqsvr.isNewCluster" -}}
+{{- $restores := has (include "seqsvr.setting" (list $ "found_closed" "") | lower) (list "true" "t" "1") }}
+{{- $furtherSet := not (has (include "seqsvr.setting" (list $ "directory" "")) (list "" "[]")) }}
+{{- if and .Release.IsInstall (not $restores) (not $furtherSet) }}
+  {{- $claims := lookup "v1" "PersistentVolumeClaim" .Release.Namespace "" }}
+  {{- $new := not (empty $claims) }}
+  {{- range $claims.items }}
+    {{- if regexMatch (printf "^(data|backups)-%s-[0-9]+$" (regexQuoteMeta $.Release.Name)) .metadata.name }}{{ $new = false }}{{ end }}
+  {{- end }}
+  {{- if $new }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* The client addresses of all pods. */}}
+{{- define "seqsvr.servers" -}}
+{{- $servers := list }}
+{{- range until (int .Values.replicas) }}
+  {{- $servers = append $servers (printf "%s-%d.%s:7100" $.Release.Name . (include "seqsvr.domain" $)) }}
+{{- end }}
+{{- join "," $servers }}
+{{- end }}
+
+{{/* The labels of a pod that runs seqctl. They lack the selector's, which keeps it out of the Services. */}}
+{{- define "seqsvr.seqctlLabels" -}}
+{{ omit (.Values.podLabels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance" "seqsvr/first-release" | toJson }}
+{{- end }}
+
+{{/* The spec of a pod that runs seqctl with the first node's certificate, given (list ROOT CONTAINER_FIELDS). */}}
+{{- define "seqsvr.seqctlPod" -}}
+{{- $fields := index . 1 }}
+{{- with index . 0 -}}
+restartPolicy: Never
+automountServiceAccountToken: false
+enableServiceLinks: false
+imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+securityContext: {{ include "seqsvr.podSecurityContext" . }}
+containers:
+  - image: {{ include "seqsvr.image" . }}
+    imagePullPolicy: {{ .Values.image.pullPolicy }}
+    {{- toYaml $fields | nindent 4 }}
+    resources:
+      requests: {cpu: 10m, memory: 64Mi}
+      limits: {memory: 256Mi}
+    securityContext:
+      allowPrivilegeEscalation: false
+      readOnlyRootFilesystem: true
+      capabilities: {drop: [ALL]}
+    {{- if .Values.tls.secretName }}
+    env:
+      - {name: SEQ_CA, value: /etc/seqsvr-tls/ca.crt}
+      - {name: SEQ_CERT, value: /etc/seqsvr-tls/{{ .Release.Name }}-0.crt}
+      - {name: SEQ_KEY, value: /etc/seqsvr-tls/{{ .Release.Name }}-0.key}
+    volumeMounts:
+      - {name: tls, mountPath: /etc/seqsvr-tls, readOnly: true}
+volumes:
+  - name: tls
+    secret: {secretName: {{ quote .Values.tls.secretName }}, defaultMode: 0440}
+    {{- end }}
+{{- end }}
+{{- end }}

@@ -7,7 +7,7 @@
   {{- $hosts = append $hosts (printf "%s.%s" $pod $domain) }}
 {{- end }}
 {{- $peers = slice $peers 0 (min .Values.initialReplicas .Values.replicas) }}
-{{- /* A single node that has grown must not bootstrap an empty cluster after losing its disk. */}}
+{{- /* A single node that has grown must join the others after losing its disk. */}}
 {{- if and (eq (len $peers) 1) (gt (len $hosts) 1) }}{{ $peers = list }}{{ end }}
 apiVersion: v1
 kind: ConfigMap
@@ -24,6 +24,10 @@ data:
     peers: {{ toJson $peers }}
     {{- else }}
     join: {{ without $hosts (index $hosts .) | toJson }}
+    {{- end }}
+    {{- /* Without data, a single node would exit. It must start closed, so that it can be opened or restored. */}}
+    {{- if and (eq (len $hosts) 1) (not (hasKey $.Values.config "found_closed")) (not $.Values.config.directory) }}
+    found_closed: true
     {{- end }}
     {{- include "seqsvr.config" $ | nindent 4 }}
   {{- end }}

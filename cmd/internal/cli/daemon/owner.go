@@ -1,4 +1,4 @@
-package tiers
+package daemon
 
 import (
 	"go.uber.org/zap"

@@ -1,6 +1,4 @@
-// Package tiers converts validated settings into StoreSvr and AllocSvr configurations, for
-// storesvr, allocsvr and seqsvr run.
-package tiers
+package node
 
 import (
 	"net"
@@ -8,22 +6,20 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr"
-	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/storemem"
-	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Store configures a StoreSvr on open listeners; http may be nil.
-func Store(c *config.StoreSvr, own *certs.Own, log *zap.Logger, rpc, http net.Listener) node.StoreConfig {
-	cfg := node.StoreConfig{
+// storeConfigOf configures a StoreSvr on open listeners; http may be nil.
+func storeConfigOf(c *config.StoreSvr, own *certs.Own, log *zap.Logger, rpc, http net.Listener) StoreConfig {
+	cfg := StoreConfig{
 		Config: storesvr.Config{
 			ID: c.Node, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
-			RPCAddr: c.RPCAdvertise, RaftAddr: c.RaftAdvertise, HTTPAddr: daemon.Advertised(http, c.HTTPAdvertise),
+			RPCAddr: c.RPCAdvertise, RaftAddr: c.RaftAdvertise, HTTPAddr: advertised(http, c.HTTPAdvertise),
 			Bootstrap: c.Bootstrap, Sections: c.Sections, Spaces: c.SpaceList,
 			Directory: c.Directory, FreezeTimeout: c.FreezeTimeout, PartKeys: c.PartKeys,
 			LeaseTTL: c.LeaseTTL, RaftTimeout: c.RaftTimeout,
@@ -41,23 +37,23 @@ func Store(c *config.StoreSvr, own *certs.Own, log *zap.Logger, rpc, http net.Li
 	return cfg
 }
 
-// Alloc returns the configuration for an AllocSvr that serves on the given listeners. Only the RPC
-// listener is required.
-func Alloc(c *config.AllocSvr, own *certs.Own, log *zap.Logger, rpc, redis, http, admin net.Listener) node.AllocConfig {
+// AllocConfigOf returns the configuration for an AllocSvr that serves on the given listeners. Only the
+// RPC listener is required.
+func AllocConfigOf(c *config.AllocSvr, own *certs.Own, log *zap.Logger, rpc, redis, http, admin net.Listener) AllocConfig {
 	steps, nameSteps := c.Steps.Rules()
-	return node.AllocConfig{
+	return AllocConfig{
 		Config: allocsvr.Config{
 			Node: c.Node, Cluster: c.Cluster,
-			Addr:      daemon.Advertised(rpc, c.RPCAdvertise),
-			RedisAddr: daemon.Advertised(redis, c.RedisAdvertise),
-			HTTPAddr:  daemon.Advertised(http, c.HTTPAdvertise),
+			Addr:      advertised(rpc, c.RPCAdvertise),
+			RedisAddr: advertised(redis, c.RedisAdvertise),
+			HTTPAddr:  advertised(http, c.HTTPAdvertise),
 			Stores:    c.Stores, ArenaPath: c.Arena, ArenaMaxBytes: int64(c.ArenaMaxMB) << 20, DataDir: c.Data,
 			IdleAfter: negativeIfZero(c.IdleAfter), ArenaHighWater: negativeIfZero(c.ArenaHighWater), ArenaHugePages: c.ArenaHugePages,
 			Steps: steps, NameSteps: nameSteps, Spaces: c.SpaceSettings, Window: c.Requests.Window, WindowEntriesMax: c.Requests.EntriesMax,
 			MaxN: c.MaxN, MaxBatchKeys: c.MaxBatchKeys, MaxInFlight: c.MaxInFlight, MaxWatchedKeys: c.MaxWatchedKeys,
 			StopLinger: c.StopLinger, StopTimeout: c.StopTimeout, Logger: log,
 		},
-		RPC: rpc, Redis: redis, HTTP: http, Admin: admin, AdminAddr: daemon.Advertised(admin, c.AdminAdvertise), Certs: own,
+		RPC: rpc, Redis: redis, HTTP: http, Admin: admin, AdminAddr: advertised(admin, c.AdminAdvertise), Certs: own,
 		AdminOnRPC: c.AdminOnRPC, RedisPassword: c.RedisPassword, MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts,
 		RedisDatabases: c.RedisDatabases, MaxKeysInFlight: c.MaxKeysInFlight, SlowThreshold: negativeIfZero(c.SlowThreshold),
 	}
@@ -70,4 +66,17 @@ func negativeIfZero[T ~int | ~int64](v T) T {
 		return -1
 	}
 	return v
+}
+
+// advertised returns the address to publish for ln: addr, with port 0 replaced by the actual port.
+// It returns "" if ln is nil.
+func advertised(ln net.Listener, addr string) string {
+	if ln == nil {
+		return ""
+	}
+	if host, port, err := net.SplitHostPort(addr); err == nil && port == "0" {
+		_, port, _ = net.SplitHostPort(ln.Addr().String())
+		return net.JoinHostPort(host, port)
+	}
+	return addr
 }

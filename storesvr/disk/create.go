@@ -1,0 +1,81 @@
+package disk
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	durable "github.com/seqsvr/seqsvr/internal/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+)
+
+// permitFile says that an operator has declared the cluster new. It is a file in the data directory, and
+// not a setting, so that it is lost together with the data. It is deleted once the node has a bootstrap ID.
+const permitFile = "new-cluster"
+
+const permitText = "This file lets the node bootstrap a new cluster, whose counters start at 1. The node then deletes it.\n"
+
+// ErrHasData is the error of PermitBootstrap for a directory that has data.
+var ErrHasData = errors.New("the directory has data")
+
+// HasData reports whether a directory has data of a Set, in any condition. A node that has only waited
+// for its peers has none. HasData changes nothing.
+func HasData(dir string) (bool, error) {
+	id, known, err := LoadIdentity(dir)
+	if err != nil || id.ClusterID != "" || id.Founding != "" || id.Followed {
+		return true, err
+	}
+	traces := []string{committedDir} // An interrupted Replace may have moved the identity there.
+	if !known {
+		traces = append(traces, files.StateFile, files.RaftFile, files.WALFile)
+	}
+	for _, name := range traces {
+		if found, err := exists(filepath.Join(dir, name)); found || err != nil {
+			return true, err
+		}
+	}
+	return false, nil
+}
+
+// PermitBootstrap lets the store of an empty directory bootstrap one new cluster. It can be repeated.
+func PermitBootstrap(dir string) (err error) {
+	if err := durable.MkdirAll(dir, 0o700); err != nil {
+		return &files.IOError{Path: dir, Op: "create", Err: err}
+	}
+	lock, err := files.LockDir(dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, lock.Release()) }()
+	if used, err := HasData(dir); used {
+		return errors.Join(ErrHasData, err)
+	}
+	return files.WriteAtomic(filepath.Join(dir, permitFile), []byte(permitText))
+}
+
+// MayBootstrap reports whether the directory has an unused permit from PermitBootstrap.
+func MayBootstrap(dir string) (bool, error) { return exists(filepath.Join(dir, permitFile)) }
+
+// usePermit deletes the permit once the node belongs to a Set, whichever node has bootstrapped that.
+func usePermit(dir string, id Identity) error {
+	if id.Founding == "" {
+		return nil
+	}
+	path := filepath.Join(dir, permitFile)
+	if found, err := exists(path); !found {
+		return err
+	}
+	if err := os.Remove(path); err != nil {
+		return &files.IOError{Path: path, Op: "remove", Err: err}
+	}
+	return files.SyncDir(dir)
+}
+
+func exists(path string) (bool, error) {
+	_, err := os.Lstat(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return false, &files.IOError{Path: path, Op: "stat", Err: err}
+	}
+	return err == nil, nil
+}
