@@ -29,7 +29,7 @@ func Start(c *config.Combined, log *zap.Logger) (*Combined, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(files.MkdirAll(c.Store.Data, 0o700), files.MkdirAll(filepath.Dir(a.Arena), 0o700)); err != nil {
+	if err := errors.Join(files.MkdirPrivate(a.Data), files.MkdirAll(filepath.Dir(a.Arena), 0o700)); err != nil {
 		return nil, err
 	}
 	lns, err := listen(a.RPCListen, a.RedisListen, a.HTTPListen, a.AdminListen, c.Store.RPCListen)
