@@ -58,26 +58,26 @@ func TestRolledBackNodeIssuesNothingWhileItAsksTheBucket(t *testing.T) {
 
 func TestOrdinaryConvSurvivesTheDefaultAndARestore(t *testing.T) {
 	isolated(t, func(n *network) {
-		expectConv := func(kind string) {
+		expectExact := func(exact string) {
 			n.Helper()
 			n.eventually(ctlAt(1) + "status --check")
-			n.run(ctlAt(1) + "space list | grep '^conv .*" + kind + "'")
+			n.run(ctlAt(1) + "space list | grep '^conv  *names  *" + exact + "'")
 		}
 		node := n.serve("--data old/n1 --spaces uid:uid,conv:name")
 		n.run(ctlAt(1) + "--space conv alloc a; " + ctlAt(1) + "backup old.seqbackup")
 		stop(node)
 		for _, flags := range []string{"", "--spaces uid:uid,conv:name:exact"} {
 			node = n.serve("--data old/n1 " + flags)
-			expectConv("ordinary")
+			expectExact("no")
 			stop(node)
 		}
 
 		node = n.startClosed("--data restored/n1 --found-closed")
 		n.run(ctlAt(1) + "--timeout 1m restore old.seqbackup --yes")
-		expectConv("ordinary")
+		expectExact("no")
 		stop(node)
 
 		n.serve("--data new/n1")
-		expectConv("exact")
+		expectExact("yes")
 	})
 }
