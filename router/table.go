@@ -195,3 +195,13 @@ func (t *Table) Space(name string) (terms.Space, bool) {
 
 // Known reports whether the table has been populated with a map from key ranges to Sets.
 func (t *Table) Known() bool { return t.Map.Version > 0 }
+
+// LastRestore returns the time of the latest restore of any Set in Unix milliseconds, or 0 if there was none.
+func (t *Table) LastRestore() (ms int64) {
+	for _, s := range t.Sets {
+		for _, at := range s.Restores.TimesMS {
+			ms = max(ms, at)
+		}
+	}
+	return ms
+}

@@ -319,5 +319,8 @@ func (s Space) Parse(text string) (Key, error) {
 	if err != nil {
 		return Key{}, fmt.Errorf("%w: uid %q is not an integer in [0, %d]", ErrBadKey, text, s.MaxUID)
 	}
+	if len(text) > 1 && text[0] == '0' { // The caller's own tables would keep the two spellings apart.
+		return Key{}, fmt.Errorf("%w: uid %.40q has leading zeros: write it as %d", ErrBadKey, text, uid)
+	}
 	return s.UID(uid)
 }

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"encoding/json"
 	"strconv"
 
@@ -22,7 +21,7 @@ type newIDsRequest struct {
 
 func (a *API) newIDs(x *exchange) (any, error) {
 	q := newIDsRequest{Count: 1, Above: "0"}
-	if err := cmp.Or(x.readJSON(&q, bodyMax), x.checkQuery(&q)); err != nil {
+	if err := x.readJSON(&q, bodyMax); err != nil {
 		return nil, err
 	}
 	above, err := strconv.ParseUint(q.Above.String(), 10, 64)

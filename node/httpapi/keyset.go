@@ -59,9 +59,6 @@ func (a *API) readKeys(x *exchange, body any, list *keyList) error {
 	if err := a.readList(x, body); err != nil {
 		return err
 	}
-	if err := x.checkQuery(body); err != nil {
-		return err
-	}
 	if (list.Key != "") == (len(list.Keys) > 0) {
 		return badRequest("want either key or keys")
 	}

@@ -4,16 +4,13 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
-	"slices"
-	"strings"
+	"strconv"
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/slowlog"
-	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 type exchange struct {
@@ -21,8 +18,8 @@ type exchange struct {
 	w     http.ResponseWriter
 	r     *http.Request
 	query url.Values
-	// quoted is true if the caller requested sequence numbers as JSON strings.
-	quoted bool
+	// numbers is the form of sequence numbers that the caller has requested: "number", "string", or "" for neither.
+	numbers string
 	keySet
 }
 
@@ -33,18 +30,22 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 	if op == nil {
 		panic(method + " " + path + " has no operation: add it to internal/access/operations.go")
 	}
+	pattern := method + " " + path
 	return route{method, path, func(w http.ResponseWriter, r *http.Request) error {
-		x := &exchange{w: w, r: r, query: r.URL.Query()}
+		x := &exchange{w: w, r: r}
 		if op == dispatch.Watch { // It writes its own response.
 			a.announceRoutes(w)
 		}
 		var reply []byte
-		err := a.cfg.Pipeline.Serve(op, dispatch.CallerOf(r.Context(), dispatch.HTTP), func(req *dispatch.Request) error {
+		err := a.cfg.Pipeline.Serve(op, dispatch.CallerOf(r.Context(), dispatch.HTTP), func(req *dispatch.Request) (err error) {
+			if x.query, err = parseQuery(r, pattern); err != nil {
+				return err
+			}
 			format := x.query.Get("numbers")
 			if format != "" && format != "number" && format != "string" {
 				return badRequest("numbers=%.40q: want number or string", format)
 			}
-			x.Request, x.quoted = req, format == "string"
+			x.Request, x.numbers = req, format
 			body, err := handle(x)
 			if times, slow := req.Times(); slow && op != dispatch.Watch {
 				w.Header().Set("Server-Timing", serverTiming(&times))
@@ -80,44 +81,49 @@ func serverTiming(times *slowlog.Times) string {
 	return string(text)
 }
 
-// checkQuery rejects a query parameter that conflicts with the body field of the same name.
-// Ignoring the parameter could change the wrong counter, or change a counter by the wrong amount.
-func (x *exchange) checkQuery(body any) error {
-	if len(x.query) == 0 || len(x.query) == 1 && x.query.Has("numbers") {
-		return nil
-	}
-	var fields map[string]json.RawMessage
-	encoded, _ := json.Marshal(body) // cannot fail: body was decoded from JSON
-	_ = json.Unmarshal(encoded, &fields)
-	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		have, want := strings.Trim(string(fields[name]), `"`), x.query.Get(name)
-		isDefault := (name == "space" && have == "" && want == terms.DefaultSpace) || (name == "n" && have == "0" && want == "1")
-		if want != "" && want != have && !isDefault && name != "key" && name != "keys" {
-			return badRequest("%s is in the query string: a POST takes it in the JSON body", name)
-		}
-	}
-	return nil
-}
-
 // sequenceFields are the JSON fields that hold sequence numbers or counts.
 var sequenceFields = map[string]bool{
 	"first": true, "count": true, "prev": true, "from": true, "to": true, "before": true,
 	"current": true, "last": true, "missing": true, "in_holes": true, "ahead": true,
 }
 
-// encode returns v as one line of JSON. It can write sequence numbers as strings, because
-// JavaScript rounds numbers above 2^53.
+// encode returns v as one line of JSON. Unless the caller has chosen a form, it writes those sequence numbers as
+// strings that JavaScript would round.
 func (x *exchange) encode(v any) []byte {
 	b, _ := json.Marshal(v) // cannot fail: responses hold only text and integers
-	if x.quoted {
-		b = quoteSequences(b)
+	switch {
+	case x.numbers == "string":
+		return quoteSequences(b, func([]byte) bool { return true })
+	case x.numbers == "" && hasLongNumber(b):
+		return quoteSequences(b, isUnsafeInteger)
 	}
 	return b
 }
 
-// quoteSequences puts the values of sequenceFields in quotes. Text inside a JSON string never looks
+// safeIntegerMax is JavaScript's Number.MAX_SAFE_INTEGER, which has safeIntegerDigits digits.
+const safeIntegerMax, safeIntegerDigits = 1<<53 - 1, 16
+
+func isUnsafeInteger(digits []byte) bool {
+	n, _ := strconv.ParseUint(string(digits), 10, 64) // The only negative value is -1, which gives 0.
+	return n > safeIntegerMax
+}
+
+// hasLongNumber reports whether text may have an unsafe integer. It spares nearly all replies a copy.
+func hasLongNumber(text []byte) bool {
+	digits := 0
+	for _, c := range text {
+		if c < '0' || c > '9' {
+			digits = 0
+		} else if digits++; digits == safeIntegerDigits {
+			return true
+		}
+	}
+	return false
+}
+
+// quoteSequences puts the chosen values of sequenceFields in quotes. Text inside a JSON string never looks
 // like a field, because quotes are escaped there.
-func quoteSequences(text []byte) []byte {
+func quoteSequences(text []byte, chosen func(number []byte) bool) []byte {
 	out := make([]byte, 0, len(text)+len(text)/8)
 	for {
 		before, after, found := bytes.Cut(text, []byte(`":`))
@@ -128,7 +134,7 @@ func quoteSequences(text []byte) []byte {
 		name := before[bytes.LastIndexByte(before, '"')+1:]
 		text = bytes.TrimLeft(after, "-0123456789")
 		number := after[:len(after)-len(text)]
-		if len(number) > 0 && sequenceFields[string(name)] {
+		if len(number) > 0 && sequenceFields[string(name)] && chosen(number) {
 			out = append(append(append(out, '"'), number...), '"')
 		} else {
 			out = append(out, number...)

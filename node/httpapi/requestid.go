@@ -70,9 +70,25 @@ func (x *exchange) requestIDs(q *allocRequest) (func(i int) (*dispatch.RequestID
 		text, err = x.idempotencyKey()
 	}
 	if text != "" {
+		if key, found := repeated(x.keys); found {
+			return nil, badRequest("key %.160q appears twice with one request ID, so both would get the same numbers: "+
+				"list the key once with a larger count, or give each entry its own ID in request_ids", key)
+		}
 		shared, err = parseRequestID(0, text)
 	}
 	return func(int) (*dispatch.RequestID, error) { return shared, nil }, err
+}
+
+// repeated returns the first key that appears twice. Each key has only one spelling.
+func repeated(keys []string) (key string, found bool) {
+	seen := make(map[string]bool, len(keys))
+	for _, key := range keys {
+		if seen[key] {
+			return key, true
+		}
+		seen[key] = true
+	}
+	return "", false
 }
 
 func parseRequestID(i int, text idText) (*dispatch.RequestID, error) {

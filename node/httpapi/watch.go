@@ -1,6 +1,8 @@
 package httpapi
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -61,7 +63,7 @@ func (a *API) watch(x *exchange) (any, error) {
 		}
 	}
 	defer release()
-	s := &eventStream{exchange: x, heartbeat: heartbeat}
+	s := &eventStream{exchange: x, heartbeat: heartbeat, lastRestore: a.restoreClock(x.Context())}
 	if len(x.Items) == 0 { // every key was refused
 		x.Record(x.refused[0])
 		_ = s.send(&seqpb.KeyValues{}) // an error can only mean that the client has disconnected
@@ -79,7 +81,7 @@ func (a *API) watch(x *exchange) (any, error) {
 	}
 	// Any other final error may concern only some of the keys. The client learns which when it reconnects.
 	switch space := x.Items[0].Space.Name; {
-	case x.r.Context().Err() != nil:
+	case x.r.Context().Err() != nil, errors.Is(err, errRestored):
 	case status.IsDroppedSpace(err, space):
 		s.sendEnd(status.DroppedSpace(space)) // The forwarded error names only one of the keys.
 	case dispatch.Retryable(err):
@@ -108,6 +110,34 @@ type eventStream struct {
 	*exchange
 	heartbeat string
 	lastWrite time.Time
+	// lastRestore returns the time of the latest restore. restored is the time that the response's header gives.
+	lastRestore func() int64
+	restored    int64
+}
+
+// restoredHeader has the time of the cluster's latest restore in Unix milliseconds, or 0. A restore can lower
+// counters, so a client that sees a later time must forget the values that it has.
+const restoredHeader = "Seqsvr-Restored"
+
+var errRestored = errors.New("the cluster has been restored since the stream began")
+
+// restoreClock returns a function that gives the value of restoredHeader. A node's own routes cover only its Set. The
+// keys of other Sets are watched through its SDK client, which therefore knows their restores.
+func (a *API) restoreClock(ctx context.Context) func() int64 {
+	if a.cfg.Routes == nil {
+		return func() int64 { return 0 }
+	}
+	var forwarder *client.Client
+	return func() int64 {
+		own := a.cfg.Routes.Hub.Load()
+		if forwarder == nil && len(own.Sets) > 1 {
+			forwarder, _ = a.cfg.Client(ctx) // Without the client, the stream has no values of other Sets.
+		}
+		if forwarder == nil {
+			return own.LastRestore()
+		}
+		return max(own.LastRestore(), forwarder.Routes().LastRestore())
+	}
 }
 
 // sendEnd tells the client why its keys are no longer watched.
@@ -125,7 +155,13 @@ func (s *eventStream) appendProblem(text []byte, key string, err error) []byte {
 
 func (s *eventStream) send(m *seqpb.KeyValues) error {
 	var text []byte
+	restored := s.lastRestore()
+	if !s.lastWrite.IsZero() && restored > s.restored {
+		return errRestored // The client reconnects, and gets the new time with the current values.
+	}
 	if s.lastWrite.IsZero() {
+		s.restored = restored
+		s.w.Header().Set(restoredHeader, strconv.FormatInt(restored, 10))
 		s.w.Header().Set("Content-Type", "text/event-stream")
 		s.w.Header().Set("X-Accel-Buffering", "no") // nginx buffers responses by default
 		text = []byte(": watching\n\n")
