@@ -170,7 +170,7 @@ func (b *backend) readMany(t *testing.T) {
 		compare(t, began, func(i int) int64 { return int64(rep.Current[i]) })
 	})
 	t.Run("redis", func(t *testing.T) {
-		redis := goredis.NewClient(&goredis.Options{Addr: b.p.Allocs[0].RedisAddr, DB: 1, Protocol: 2, ReadTimeout: time.Minute})
+		redis := goredis.NewClient(&goredis.Options{Addr: b.p.Allocs[0].RedisAddr, Protocol: 2, ReadTimeout: time.Minute})
 		defer func() { _ = redis.Close() }()
 		began := time.Now()
 		got, err := redis.MGet(ctx, names...).Result()

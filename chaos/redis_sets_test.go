@@ -194,7 +194,7 @@ type redisTarget struct {
 // redisTarget returns a load target with one Redis connection per space. It reads gaps through the
 // SDK, because the Redis protocol has no command for that.
 func (f *fleet) redisTarget(t *testing.T, at *cluster.Process) load.Target {
-	return redisTarget{of: map[string]*goredis.Client{"uid": redisClient(t, at, 0), "conv": redisClient(t, at, 1)}, sdk: f.client}
+	return redisTarget{of: map[string]*goredis.Client{"uid": redisClient(t, at, 0), "conv": redisClient(t, at, 0)}, sdk: f.client}
 }
 
 func (r redisTarget) Alloc(ctx context.Context, q load.Request) history.Op {

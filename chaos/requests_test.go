@@ -206,7 +206,7 @@ func overfill(t *testing.T, f *fleet, d idProtocol) {
 func checkNameValidation(t *testing.T, f *fleet) {
 	const space = "conv"
 	seqctl := testenv.Binary(t, "seqctl")
-	redis := goredis.NewClient(&goredis.Options{Addr: f.p.Allocs[0].RedisAddr, DB: 1, MaxRetries: -1, Protocol: 2})
+	redis := goredis.NewClient(&goredis.Options{Addr: f.p.Allocs[0].RedisAddr, MaxRetries: -1, Protocol: 2})
 	defer func() { _ = redis.Close() }()
 	conn, err := rpc.Dialer{}.Seq(f.p.Allocs[0].RPCAddr)
 	must(t, err)

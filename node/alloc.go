@@ -48,6 +48,8 @@ type AllocConfig struct {
 	RedisPassword string
 	// RedisDatabases maps Redis database numbers to the names of their spaces.
 	RedisDatabases map[int][]string
+	// RedisIgnoreLifetimes makes Redis commands with a lifetime succeed.
+	RedisIgnoreLifetimes bool
 	// Certs secures all ports and outgoing connections. If it is nil, TLS is disabled.
 	Certs *certs.Own
 	// Neighbours lists the AllocSvrs in this process, which call each other directly. It may be
@@ -161,7 +163,8 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 		if a.redis, err = redis.Serve(inTurns(cfg.Redis), redis.Config{
 			TLS: paced(portTLS(cfg.Certs)), Guard: a.Guard(),
 			Pipeline: pipeline, Spaces: a.spaces, Node: cfg.Node, Nodes: a.redisNodes, Password: cfg.RedisPassword, Databases: cfg.RedisDatabases,
-			Cluster: cfg.Cluster, Ready: a.Ready, Replicas: a.durableReplicas,
+			IgnoreLifetimes: cfg.RedisIgnoreLifetimes,
+			Cluster:         cfg.Cluster, Ready: a.Ready, Replicas: a.durableReplicas,
 			Version: cfg.Version, Logger: cfg.Logger,
 		}); err != nil {
 			return nil, err

@@ -55,7 +55,8 @@ func AllocConfigOf(c *config.AllocSvr, own *certs.Own, log *zap.Logger, rpc, red
 		},
 		RPC: rpc, Redis: redis, HTTP: http, Admin: admin, AdminAddr: advertised(admin, c.AdminAdvertise), Certs: own,
 		AdminOnRPC: c.AdminOnRPC, RedisPassword: c.RedisPassword, MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts,
-		RedisDatabases: c.RedisDatabases, MaxKeysInFlight: c.MaxKeysInFlight, SlowThreshold: negativeIfZero(c.SlowThreshold),
+		RedisDatabases: c.RedisDatabases, RedisIgnoreLifetimes: c.RedisIgnoreLifetimes,
+		MaxKeysInFlight: c.MaxKeysInFlight, SlowThreshold: negativeIfZero(c.SlowThreshold),
 	}
 }
 

@@ -25,7 +25,6 @@ type client struct {
 	space        int // the database number
 	db           rediskey.Database
 	dbSource     *terms.Space // identifies the list of spaces that db points into
-	refusedDB    string       // the argument of the last SELECT if that was refused, until it is logged
 	name         string
 	tx           transaction
 	parser       parser

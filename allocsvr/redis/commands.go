@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"strconv"
@@ -237,6 +238,9 @@ func (c *client) denied(r access.Rule) rejection {
 func (c *client) do(args [][]byte) commandStatus {
 	notReady := c.s.cfg.Guard.Ready()
 	cmd, r := c.find(args)
+	if (notReady != nil || r.reason != "") && bytes.EqualFold(args[0], []byte("SELECT")) {
+		c.leaveDatabase(noDatabase)
+	}
 	if notReady != nil {
 		return c.refuseEarly(args[0], notReady)
 	}

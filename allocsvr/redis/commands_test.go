@@ -11,7 +11,7 @@ import (
 )
 
 func TestGoRedisClientRunsBasicCommands(t *testing.T) {
-	s, _ := start(t, Config{})
+	s, _ := start(t, withDatabase1)
 	ctx := context.Background()
 	for _, protocol := range []int{2, 3} {
 		t.Run(fmt.Sprintf("RESP%d", protocol), func(t *testing.T) {
@@ -46,13 +46,13 @@ func TestGoRedisClientRunsBasicCommands(t *testing.T) {
 }
 
 func TestRedisSelectCommandChoosesKeySpace(t *testing.T) {
-	s, _ := start(t, Config{})
+	s, _ := start(t, withDatabase1)
 	ctx := context.Background()
 	c := newClient(t, s, goredis.Options{DB: 1})
 	if v, err := c.Incr(ctx, "si_1001_1002").Result(); v != 1 || err != nil {
 		t.Errorf("%d %v", v, err)
 	}
-	if err := newClient(t, s, goredis.Options{DB: 2}).Incr(ctx, "1").Err(); err == nil || !strings.Contains(err.Error(), "0 is uid, 1 is conv") {
+	if err := newClient(t, s, goredis.Options{DB: 2}).Incr(ctx, "1").Err(); err == nil || !strings.Contains(err.Error(), "map database 2") {
 		t.Errorf("%v", err)
 	}
 }
@@ -155,7 +155,7 @@ func TestPipelinesAreAnsweredInOrder(t *testing.T) {
 }
 
 func TestMixedPipelineIsAnsweredInOrder(t *testing.T) {
-	s, l := start(t, Config{})
+	s, l := start(t, withDatabase1)
 	c := raw(t, s)
 	_, _ = io.WriteString(c, "INCR 1\r\nINCR 5000\r\nINCRBY 1 x\r\nINCR 1\r\nGET 1\r\nMGET 1 5000 2\r\nINCRBY 1 10\r\nINCRBY 1 -1\r\n"+
 		"INCR 4294967295\r\nINCR 2\r\nFOO\r\nINCR 1 2\r\nINCR 1\r\nSELECT 1\r\nINCR 1\r\nINCR 1\r\nquit\r\n")

@@ -84,8 +84,11 @@ func get(c *client, in scope, a [][]byte) commandStatus {
 // getExpiring handles GETEX key [EX seconds | PX … | EXAT … | PXAT … | PERSIST].
 func getExpiring(c *client, a [][]byte) commandStatus {
 	if len(a) == 3 || len(a) == 2 && !strings.EqualFold(string(a[1]), "PERSIST") {
-		if refusal := c.ignoreExpiry(a[1:]); refusal != "" {
+		if refusal := checkExpiry(a[1:]); refusal != "" {
 			return c.refuse(refusal)
+		}
+		if !c.s.cfg.IgnoreLifetimes {
+			return c.refuse(seedFailed + noLifetimes)
 		}
 	}
 	return get(c, scope{}, a[:1])
@@ -108,9 +111,13 @@ func answerTTL(c *client, reads []dispatch.Item) {
 	c.t.w.int(-1)
 }
 
-// expire replies 0, which means that no expiry was set, because counters never expire.
+// expire fails, or replies 0, which means that no expiry was set. It does not fail while it is queued, because that would
+// abort a transaction that seeds the key.
 func expire(c *client, _ [][]byte) {
-	c.warnOfLifetime()
+	if !c.s.cfg.IgnoreLifetimes {
+		c.t.w.error(seedFailed + noLifetimes)
+		return
+	}
 	c.t.w.int(0)
 }
 
@@ -147,7 +154,7 @@ func (c *client) fail(err error) {
 		prefix = "TRYAGAIN "
 	} else if status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED {
 		prefix = noPerm
-	} else if errors.As(err, &seedError{}) {
+	} else if errors.As(err, &loudError{}) {
 		prefix = seedFailed
 	}
 	if errors.Is(err, context.Canceled) {

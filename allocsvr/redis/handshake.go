@@ -37,15 +37,16 @@ func ping(c *client, a [][]byte) {
 func selectSpace(c *client, a [][]byte) {
 	n, err := strconv.Atoi(string(a[0]))
 	if err != nil {
-		c.refusedDB = printable(a[0][:min(len(a[0]), 20)])
+		c.leaveDatabase(noDatabase)
 		c.t.w.error(notInteger)
-	} else if err := c.useDatabase(n); err != nil {
-		c.refusedDB = strconv.Itoa(n)
-		c.fail(err)
-	} else {
-		c.refusedDB = ""
-		c.t.w.simple("OK")
+		return
 	}
+	c.leaveDatabase(n)
+	if err := c.useDatabase(n); err != nil {
+		c.fail(err)
+		return
+	}
+	c.t.w.simple("OK")
 }
 
 // acknowledge replies OK to READONLY and READWRITE, because every node serves reads and writes.

@@ -1,9 +1,7 @@
 package redis
 
 import (
-	"time"
-
-	"go.uber.org/zap"
+	"errors"
 
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
@@ -31,6 +29,9 @@ func onFields(h handler) func(*client, [][]byte) commandStatus {
 
 // useDatabase selects a database by number.
 func (c *client) useDatabase(n int) error {
+	if n == noDatabase {
+		return errSelectRefused
+	}
 	spaces := c.s.cfg.Spaces()
 	if len(spaces) == 0 {
 		return status.Refusef(seqpb.Code_CODE_NOT_READY, "the cluster's spaces are not known yet")
@@ -48,36 +49,28 @@ func (c *client) useDatabase(n int) error {
 	return nil
 }
 
-// refusedSelectLogEvery limits the warnings of a server, because such clients reconnect in great numbers.
-const refusedSelectLogEvery = time.Minute
+// noDatabase is the database of a client whose SELECT named none, or was refused before it ran.
+const noDatabase = -1
 
-// warnOfRefusedSelect logs that a client has ignored the refusal of its SELECT. As with Redis, it is still in its
-// previous database, so it uses counters that it does not mean.
-func (c *client) warnOfRefusedSelect() {
-	refused, last := c.refusedDB, c.s.refusedSelectLogged.Load()
-	c.refusedDB = ""
-	if (last == nil || time.Since(*last) >= refusedSelectLogEvery) && c.s.refusedSelectLogged.CompareAndSwap(last, new(time.Now())) {
-		c.s.cfg.Logger.Warn("a Redis client uses counters after its SELECT was refused, so it counts in its previous database: map that number with redis_databases",
-			zap.String("refused", refused), zap.Int("database", c.space), zap.String("client", c.who.Caller().Addr))
-	}
-}
+var errSelectRefused = errors.New("this connection's last SELECT was refused: send it again")
+
+// leaveDatabase makes commands on keys use database n, and fail while that has no space. Many clients ignore the refusal
+// of a SELECT. On Redis they stay in their previous database, where they would take another application's numbers.
+func (c *client) leaveDatabase(n int) { c.space, c.dbSource = n, nil }
 
 func (c *client) counter(in scope, text []byte) (counter rediskey.Counter, err error) {
 	// A list of spaces is never changed in place. A new one may have more spaces, or other settings.
 	if spaces := c.s.cfg.Spaces(); len(spaces) == 0 || &spaces[0] != c.dbSource {
 		if err := c.useDatabase(c.space); err != nil {
-			return rediskey.Counter{}, err
+			return rediskey.Counter{}, loudError{err}
 		}
-	}
-	if c.refusedDB != "" {
-		c.warnOfRefusedSelect()
 	}
 	if in.inHash {
 		counter, err = c.db.Field(in.hash, text)
 	} else {
 		counter, err = c.db.Key(text)
 	}
-	// SELECT accepts the database of a dropped space. A client that ignored a refusal would count in another.
+	// SELECT accepts the database of a dropped space. The commands on its keys say why they fail.
 	if err == nil && counter.Space.Dropped {
 		return rediskey.Counter{}, status.DroppedSpace(counter.Space.Name)
 	}

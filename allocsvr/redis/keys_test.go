@@ -46,7 +46,7 @@ func TestDatabase0AcceptsUIDsAndNames(t *testing.T) {
 		"im:seq:channel:7":     {in0: name("im:seq:channel:7")},
 		"":                     {in0: name(string(rediskey.Name(nil)))},
 	} {
-		c0 := &client{s: &Server{cfg: Config{Spaces: terms.DefaultSpaces}}}
+		c0 := &client{s: &Server{cfg: Config{Spaces: terms.DefaultSpaces, Databases: rediskey.Databases{1: {"conv"}}}}}
 		_, k, err := c0.key([]byte(text))
 		if k != c.in0 || (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
 			t.Errorf("%q is %v, %v; want %v %s", text, k, err, c.in0, c.refused)
@@ -80,8 +80,8 @@ func FuzzDecimal(f *testing.F) {
 	})
 }
 
-func TestDatabases0And1ShareNamedCounters(t *testing.T) {
-	s, _ := start(t, Config{})
+func TestDatabasesMappedToOneSpaceShareCounters(t *testing.T) {
+	s, _ := start(t, withDatabase1)
 	ctx := context.Background()
 	zero, one := newClient(t, s, goredis.Options{}), newClient(t, s, goredis.Options{DB: 1})
 	for i, c := range []*goredis.Client{zero, one, zero} {

@@ -1,34 +1,16 @@
 package redis
 
-import (
-	"testing"
+import "testing"
 
-	goredis "github.com/redis/go-redis/v9"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
-)
+func TestALifetimeIsAnErrorButItsSeedIsStored(t *testing.T) {
+	const stored = " -> FAILED the command has run without its lifetime, because " + noLifetimes
+	expectReplies(t, Config{},
+		"SET a 50 NX EX 1"+stored, "SET a 90 NX PX 1"+stored, "INCR a -> 51", "SETEX b 1 70"+stored, "INCR b -> 71",
+		"EXPIRE a 1 -> FAILED "+noLifetimes, "GETEX a EX 1 -> FAILED "+noLifetimes,
+		"MULTI -> OK", "SET c 30 -> QUEUED", "PEXPIRE c 1 -> QUEUED", "EXEC -> [OK FAILED", "INCR c -> 31",
+		"SET c 40 KEEPTTL -> OK", "GETEX c PERSIST -> 40", "PERSIST c -> 0")
+}
 
-func TestFirstIgnoredLifetimeIsLogged(t *testing.T) {
-	for _, tc := range []struct {
-		command []any
-		want    int
-	}{
-		{[]any{"SET", "k", 0, "EX", 1}, 1},
-		{[]any{"SETEX", "k", 1, 0}, 1},
-		{[]any{"EXPIRE", "k", 1}, 1},
-		{[]any{"SET", "k", 0}, 0},
-		{[]any{"PERSIST", "k"}, 0},
-	} {
-		core, logs := observer.New(zap.WarnLevel)
-		s, _ := start(t, Config{Logger: zap.New(core)})
-		c := newClient(t, s, goredis.Options{})
-		for range 2 {
-			if err := c.Do(t.Context(), tc.command...).Err(); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if got := logs.FilterMessageSnippet("lifetime").Len(); got != tc.want {
-			t.Errorf("%v: %d warnings, want %d", tc.command, got, tc.want)
-		}
-	}
+func TestASettingIgnoresLifetimes(t *testing.T) {
+	expectReplies(t, Config{IgnoreLifetimes: true}, "SET a 50 NX EX 1 -> OK", "EXPIRE a 1 -> 0", "GETEX a EX 1 -> 50", "TTL a -> -1")
 }

@@ -401,7 +401,7 @@ func TestPacketServedFromMemoryNeedsOneWriteAndNoHeapAllocation(t *testing.T) {
 	} {
 		t.Run(title, func(t *testing.T) {
 			h := newManualStream(t, &warmLocal{last: 1 << 40})
-			h.f.s.cfg.Spaces = func() []terms.Space { return spaces }
+			h.f.s.cfg.Spaces, h.f.s.cfg.Databases = func() []terms.Space { return spaces }, withDatabase1.Databases
 			b := []byte(in)
 			packet := func() {
 				h.conn.out.Reset()

@@ -35,6 +35,8 @@ type Config struct {
 	Spaces func() []terms.Space
 	// Databases overrides the default mapping from database numbers to space names.
 	Databases rediskey.Databases
+	// IgnoreLifetimes makes commands with a lifetime succeed, although counters never expire.
+	IgnoreLifetimes bool
 	// Node is this node's ID. Nodes lists all serving nodes, so that Redis cluster clients can fail
 	// over, the oldest session first: that node is the Sentinel master. If Nodes is nil, only this
 	// node is listed.
@@ -88,11 +90,8 @@ type Server struct {
 	ids           atomic.Int64
 	bufferedBytes atomic.Int64 // total buffer memory of all clients
 
-	lifetimeWarning sync.Once
 	// chatLogged is set once the log says that database 0 passes over the space for conversations.
 	chatLogged atomic.Bool
-	// refusedSelectLogged is when a command after a refused SELECT was last logged.
-	refusedSelectLogged atomic.Pointer[time.Time]
 
 	sentinel sentinelState
 	// If this node cannot serve, clients with IDs below disconnectBelow are disconnected so that

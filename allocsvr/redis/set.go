@@ -16,7 +16,10 @@ import (
 type setting struct {
 	// ifAbsent and ifExists are the NX and XX options.
 	ifAbsent, ifExists bool
-	reply              setReply
+	// refusedLifetime makes the reply an error. The value is stored anyway: a framework may swallow the error, and the
+	// counter would then start at 1.
+	refusedLifetime bool
+	reply           setReply
 }
 
 type setReply uint8
@@ -31,6 +34,7 @@ const (
 const (
 	syntaxError = "ERR syntax error"
 	notCounter  = notInteger + ": a counter cannot be negative, or have a sign or leading zeros"
+	noLifetimes = "counters never expire: leave out the lifetime, or set redis_ignore_lifetimes on every node"
 )
 
 // seedFailed replaces the prefix ERR when a conditional seed fails. phpredis turns ERR into false,
@@ -38,21 +42,20 @@ const (
 // 1. It throws an exception for a prefix that it does not know.
 const seedFailed = "FAILED "
 
-// seedError marks the failure of a conditional seed.
-type seedError struct{ error }
+// loudError marks a failure that the application must notice, such as that of a conditional seed.
+type loudError struct{ error }
 
-func (e seedError) Unwrap() error { return e.error }
+func (e loudError) Unwrap() error { return e.error }
 
 // failure returns the error to report for a command with these options.
 func (set setting) failure(err error) error {
 	if err == nil || !set.ifAbsent {
 		return err
 	}
-	return seedError{err}
+	return loudError{err}
 }
 
-// setTo handles the SET command and its options. Counters never expire, so expiry options are
-// validated and ignored.
+// setTo handles the SET command and its options.
 func setTo(c *client, a [][]byte) commandStatus {
 	var how setting
 	for options := a[2:]; len(options) > 0; options = options[1:] {
@@ -65,10 +68,10 @@ func setTo(c *client, a [][]byte) commandStatus {
 			how.reply = replyPrevious
 		case "KEEPTTL":
 		default:
-			if refusal := c.ignoreExpiry(options); refusal != "" {
+			if refusal := checkExpiry(options); refusal != "" {
 				return c.refuse(refusal)
 			}
-			options = options[1:]
+			options, how.refusedLifetime = options[1:], !c.s.cfg.IgnoreLifetimes
 		}
 	}
 	if how.ifAbsent && how.ifExists {
@@ -77,23 +80,15 @@ func setTo(c *client, a [][]byte) commandStatus {
 	return how.pairs(c, scope{}, a[:2])
 }
 
-// ignoreExpiry validates an option such as EX 10, which has no effect.
-func (c *client) ignoreExpiry(option [][]byte) (refusal string) {
+// checkExpiry validates an option such as EX 10.
+func checkExpiry(option [][]byte) (refusal string) {
 	if len(option) < 2 || !slices.Contains([]string{"EX", "PX", "EXAT", "PXAT"}, strings.ToUpper(string(option[0]))) {
 		return syntaxError
 	}
 	if n, ok := rediskey.Decimal(option[1]); !ok || n == 0 {
 		return notInteger
 	}
-	c.warnOfLifetime()
 	return ""
-}
-
-// warnOfLifetime logs the first lifetime that this server ignores.
-func (c *client) warnOfLifetime() {
-	c.s.lifetimeWarning.Do(func() {
-		c.s.cfg.Logger.Warn("ignored a lifetime from a Redis client, because counters never expire; further ones are not logged")
-	})
 }
 
 // setExpiring handles SETEX and PSETEX, whose arguments are key, time and value.
@@ -199,6 +194,8 @@ func (lowersError) SeqCode() seqpb.Code { return seqpb.Code_CODE_INVALID_ARGUMEN
 
 func (set setting) answer(c *client, items []dispatch.Item, applied bool) {
 	switch {
+	case set.refusedLifetime:
+		c.t.w.error(seedFailed + "the command has run without its lifetime, because " + noLifetimes)
 	case set.reply == replyPrevious:
 		c.value(items[0].Before, items[0].Existed())
 	case set.reply == replyCreated:

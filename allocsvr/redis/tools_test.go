@@ -31,7 +31,7 @@ func tool(t *testing.T, s *Server, stdin, name string, args ...string) string {
 
 func TestRedisCliRunsBasicCommands(t *testing.T) {
 	for _, protocol := range []string{"-2", "-3"} {
-		s, _ := start(t, Config{})
+		s, _ := start(t, withDatabase1)
 		in := "incr 7\nincrby 7 10\nget 7\nmget 7 8\nping\nselect 1\nincr si_1\nset si_1 5\nlpush 7 1\n"
 		got := tool(t, s, in, "redis-cli", protocol)
 		want := "1\n11\n11\n11\n\nPONG\nOK\n1\nOK\nERR unknown command 'lpush'\n\n"

@@ -24,7 +24,7 @@ import (
 
 func startImportTarget(t *testing.T) cluster.Endpoints {
 	return cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, Redis: "127.0.0.1:0", Alloc: func(a *node.AllocConfig) {
-		a.RedisDatabases = map[int][]string{3: {"uid", "conv"}}
+		a.RedisDatabases = map[int][]string{1: {"conv"}, 3: {"uid", "conv"}}
 	}}).Endpoints()
 }
 

@@ -20,6 +20,9 @@ type Databases map[int][]string
 // SettingHelp describes the setting.
 const SettingHelp = "spaces of Redis database numbers, each NUMBER=SPACE or NUMBER=UID_SPACE+NAME_SPACE; must be the same on all nodes"
 
+// LifetimesHelp describes the setting redis_ignore_lifetimes.
+const LifetimesHelp = "accept and ignore the lifetimes of Redis keys, which are otherwise errors; counters never expire"
+
 // ConfigName is the parameter name under which Redis CONFIG GET reports the database mapping.
 const ConfigName = "seqsvr-databases"
 
@@ -51,7 +54,8 @@ func (dbs Databases) String() string {
 }
 
 // Select returns the key spaces for Redis database n. By default, database n uses spaces[n], and
-// database 0 also uses the first space that has string keys.
+// database 0 also uses the first space that has string keys. A default never shares a space with another
+// database, except that database 0 always has its default.
 func (dbs Databases) Select(n int, spaces []terms.Space) (db Database, err error) {
 	if names := dbs[n]; names != nil {
 		for _, name := range names {
@@ -66,17 +70,35 @@ func (dbs Databases) Select(n int, spaces []terms.Space) (db Database, err error
 		return db, nil
 	}
 	if n < 0 || n >= len(spaces) {
-		var defaults []string
-		for i, s := range spaces {
-			defaults = append(defaults, fmt.Sprintf("%d is %s", i, s.Name))
-		}
-		return db, fmt.Errorf("DB index is out of range: %s by default; map database %d with the redis_databases setting", strings.Join(defaults, ", "), n)
+		return db, fmt.Errorf("DB index is out of range: use database 0, or map database %d to a space with the redis_databases setting", n)
 	}
 	db.add(&spaces[n])
 	for i := 1; n == 0 && db.Names == nil && i < len(spaces); i++ {
 		db.add(&spaces[i])
 	}
+	if other, shared := dbs.otherUser(n, spaces); shared {
+		return Database{}, fmt.Errorf("database %d has no space, because %s belongs to database %d: if it has counted there before, "+
+			"add it to the setting on every node, as in redis_databases: [\"%[1]d=%[2]s\"]; otherwise add a space for it, and map it to that",
+			n, spaces[n].Name, other)
+	}
 	return db, nil
+}
+
+// otherUser returns another database that spaces[n] belongs to. Database 0's default counts even if that database is
+// mapped, because the space may still have its counters.
+func (dbs Databases) otherUser(n int, spaces []terms.Space) (other int, found bool) {
+	if n == 0 {
+		return 0, false
+	}
+	if n == slices.IndexFunc(spaces, func(s terms.Space) bool { return s.Kind == terms.KindName }) {
+		return 0, true
+	}
+	for _, other := range slices.Sorted(maps.Keys(dbs)) {
+		if slices.Contains(dbs[other], spaces[n].Name) {
+			return other, true
+		}
+	}
+	return 0, false
 }
 
 func (db *Database) add(s *terms.Space) bool {

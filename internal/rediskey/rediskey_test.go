@@ -52,7 +52,7 @@ func TestRedisDatabaseNumbersMapToConfiguredSpaces(t *testing.T) {
 		db        int
 		key, want string
 	}{
-		{0, "7", "in uid"}, {0, "13800000000", "in conv"}, {1, "7", "in conv"}, {2, "7", "out of range"},
+		{0, "7", "in uid"}, {0, "13800000000", "in conv"}, {1, "7", `["1=conv"]`}, {2, "7", "out of range"},
 		{3, "7", "in uid"}, {3, "a", "in conv"}, {4, "a", "not an integer"}, {5, "a", "unknown space"}, {6, "a", "two spaces"},
 	} {
 		var counter Counter
@@ -67,6 +67,24 @@ func TestRedisDatabaseNumbersMapToConfiguredSpaces(t *testing.T) {
 	for _, bad := range [][]string{{"3"}, {"x=uid"}, {"-1=uid"}, {"3=a+b+c"}, {"3=uid", "3=conv"}} {
 		if _, err := ParseDatabases(bad); err == nil {
 			t.Errorf("%q was accepted", bad)
+		}
+	}
+}
+
+func TestDefaultDatabasesShareNoSpace(t *testing.T) {
+	spaces := append(terms.DefaultSpaces(), terms.Space{ID: 3, Name: "chat", Kind: terms.KindName})
+	for _, c := range []struct {
+		dbs    Databases
+		served [4]bool
+	}{
+		{nil, [4]bool{true, false, true, false}},
+		{Databases{0: {"uid", "chat"}}, [4]bool{true, false, false, false}},
+		{Databases{1: {"conv"}, 3: {"uid"}}, [4]bool{true, true, true, true}},
+	} {
+		for n, served := range c.served {
+			if _, err := c.dbs.Select(n, spaces); (err == nil) != served {
+				t.Errorf("database %d with %v: %v", n, c.dbs, err)
+			}
 		}
 	}
 }

@@ -56,7 +56,7 @@ func TestRedisServesEveryKeyAtAnyNode(t *testing.T) {
 	if len(owners) != 2 {
 		t.Fatalf("the test has keys of %v only", owners)
 	}
-	names := goredis.NewClient(&goredis.Options{Addr: c.Endpoints().Redis, DB: 1, MaxRetries: -1, Protocol: 2})
+	names := goredis.NewClient(&goredis.Options{Addr: c.Endpoints().Redis, MaxRetries: -1, Protocol: 2})
 	defer names.Close()
 	for i := range 20 {
 		if v, err := names.Incr(ctx, fmt.Sprintf("si_%d", i)).Result(); v != 1 || err != nil {

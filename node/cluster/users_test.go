@@ -224,7 +224,7 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 		cl, err := client.Dial(ctx, c.Addrs(), client.WithToken(im), client.WithBudget(time.Second))
 		must(t, err)
 		defer cl.Close()
-		r := goredis.NewClient(&goredis.Options{Addr: at.Redis, DB: 1, Password: im, MaxRetries: -1, PoolSize: 1, Protocol: 2})
+		r := goredis.NewClient(&goredis.Options{Addr: at.Redis, Password: im, MaxRetries: -1, PoolSize: 1, Protocol: 2})
 		defer r.Close()
 		conn, err := rpc.Dialer{}.Seq(at.RPC)
 		must(t, err)

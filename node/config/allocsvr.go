@@ -48,6 +48,8 @@ type AllocSvr struct {
 	// RedisDatabases is the setting redis_databases, parsed.
 	RedisDatabases map[int][]string
 	redisDatabases []string
+
+	RedisIgnoreLifetimes bool
 	// SpaceSettings is the parsed form of Spaces.
 	SpaceSettings map[string]allocsvr.SpaceConfig
 	// AdminOnRPC is the parsed admin_on_rpc setting. It is nil if the setting is "auto".
@@ -67,6 +69,7 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.StringVar(&c.RedisPassword, "redis-password", "", "password that Redis clients must give; empty for none")
 	Secret(fs, "redis-password")
 	fs.StringSliceVar(&c.redisDatabases, "redis-databases", nil, rediskey.SettingHelp)
+	fs.BoolVar(&c.RedisIgnoreLifetimes, "redis-ignore-lifetimes", false, rediskey.LifetimesHelp)
 	fs.StringSliceVar(&c.Stores, "stores", nil, "RPC addresses of the Set's StoreSvrs")
 	fs.StringVar(&c.Arena, "arena", "", "arena file, on a memory file system (default: in /dev/shm, named after the cluster and node)")
 	fs.IntVar(&c.ArenaMaxMB, "arena-max-mb", 0, "arena limit in MB, further limited by its file system; 0 for 1024, or half of the cgroup's memory limit if that is less")

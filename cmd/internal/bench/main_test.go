@@ -85,7 +85,7 @@ func TestEveryTargetAndModeWorksOnRealCluster(t *testing.T) {
 		"--target redis --mode single --server " + redis,
 		"--target redis --mode batch --touch --server " + redis,
 		"--target redis --mode coalesced --server " + redis,
-		"--target redis --mode single --space conv --db 1 --server " + redis,
+		"--target redis --mode single --space conv --db 0 --server " + redis,
 		"--target http --server " + web,
 		"--target http --mode batch --space conv --touch --server " + web,
 		"--workload chat --server " + rpc,

@@ -10,7 +10,7 @@ import (
 )
 
 // warnOfSharedSpaces warns if the keys of the imported Redis database become the same counters as those of
-// another. By default, databases 0 and 1 both have the space conv. An import of database 0, which is the
+// another, which redis_databases can cause. An import of database 0, which is the
 // usual one, warns only if the source has keys in the other database.
 func (im *importing) warnOfSharedSpaces() {
 	m := &im.keys

@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/node"
 )
 
 // A library is tried by a program that prints what it gets from the server at HOST PORT.
@@ -56,6 +57,26 @@ func TestClientLibrariesGetSameResultsAsFromRedis(t *testing.T) {
 			got = l.run(t, addr, "bad")
 			if strings.Count(got, ": raised ") != l.badSeeds {
 				t.Errorf("the application must see the failure of %d seeds:\n%s", l.badSeeds, got)
+			}
+		})
+	}
+}
+
+func TestFrameworksThatSwallowErrorsStartNoCounterAt1(t *testing.T) {
+	testenv.Slow(t)
+	testenv.DependOnSources(t)
+	addr := startWith(t, func(*node.AllocConfig) {}).Endpoints().Redis
+	for name, file := range map[string]string{"Laravel": "careless.php", "Rails": "careless.rb", "django-redis": "django_careless.py"} {
+		t.Run(name, func(t *testing.T) {
+			l := libraries[name]
+			if exec.Command(l.probe[0], l.probe[1:]...).Run() != nil {
+				t.Skipf("%s is not installed", name)
+			}
+			l.program = []string{l.program[0], "testdata/" + file}
+			for database, want := range map[string]string{"0": "5001\n", "1": "none\n"} {
+				if got := l.run(t, addr, database); strings.ReplaceAll(got, want, "") != "" {
+					t.Errorf("database %s: want only %q:\n%s", database, want, got)
+				}
 			}
 		})
 	}

@@ -21,9 +21,15 @@ import (
 
 // start runs two AllocSvrs, so that some keys are forwarded.
 func start(t *testing.T) *cluster.Cluster {
+	return startWith(t, func(c *node.AllocConfig) {
+		c.RedisDatabases, c.RedisIgnoreLifetimes = map[int][]string{1: {"conv"}, 3: {"uid", "conv"}, 4: {"uid"}}, true
+	})
+}
+
+func startWith(t *testing.T, settings func(*node.AllocConfig)) *cluster.Cluster {
 	return cluster.StartFor(t, cluster.Options{
 		Stores: 1, Sections: 8, Redis: "127.0.0.1:0", LeaseTTL: time.Minute,
-		Alloc: func(c *node.AllocConfig) { c.RedisDatabases = map[int][]string{3: {"uid", "conv"}, 4: {"uid"}} },
+		Alloc: settings,
 	})
 }
 

@@ -22,7 +22,7 @@ want("MGET", r.mget("py:room", "py:none"), [b"5010", None])
 want("EXISTS", r.exists("py:room", "py:none"), 1)
 want("SET", r.set("py:room", 6000), True)
 want("SET with NX and EX", r.set("py:room", 7000, nx=True, ex=10), None)
-want("EXPIRE", r.expire("py:room", 10), False)
+want("PERSIST", r.persist("py:room"), False)
 want("TTL", r.ttl("py:room"), -1)
 try:
     sys.exit(f"SET lowered a counter: {r.set('py:room', 1)!r}")
@@ -42,7 +42,7 @@ try:
 except redis.RedisError:
     want("what it left", r.get("py:room"), b"6001")
 want("INFO", r.info()["role"], "master")
-want("database 1", redis.Redis(host=host, port=port, db=1).incr("py:room"), 6002)
+want("another connection", redis.Redis(host=host, port=port).incr("py:room"), 6002)
 
 c = redis.RedisCluster(host=host, port=port)
 want("INCR through the client for clusters", c.incr("py:room"), 6003)

@@ -1,6 +1,5 @@
 package io.github.seqsvr.redis;
 
-import java.time.Duration;
 import java.util.List;
 import java.util.function.Function;
 import org.redisson.api.RAtomicLong;
@@ -23,7 +22,7 @@ final class Seeds {
             return List.of(values.increment(key), values.increment(key, 10), values.get(key));
         });
         attempt("Spring.setIfAbsent", key -> List.of(
-            values.setIfAbsent(key, "5000", Duration.ofDays(1)), values.setIfAbsent(key, "9000"), values.increment(key)));
+            values.setIfAbsent(key, "5000"), values.setIfAbsent(key, "9000"), values.increment(key)));
         attempt("Spring.serialized", key -> {
             RedisTemplate<Object, Object> objects = new RedisTemplate<>();
             objects.setConnectionFactory(factory);
