@@ -41,6 +41,7 @@ func testWithoutCluster(run func(name string, test func(session))) {
 	run("ManyKeys", testManyKeys)
 	run("OrderOfOneKey", testOrderOfOneKey)
 	run("Uids", func(s session) { testUids(s.in("uid")) })
+	run("RepeatedKey", testRepeatedKey)
 	run("Refusals", testRefusals)
 	run("IDs", testIDs)
 	run("IDFields", testIDFields)
@@ -52,11 +53,13 @@ func TestFakes(t *testing.T) {
 	testWithoutCluster(func(name string, test func(session)) {
 		forEach(t, name, drivers, func(t *testing.T, d *driver) { test(d.open(t, fields{"fake": true})) })
 	})
+	forEach(t, "PaddedUid", drivers, func(t *testing.T, d *driver) { testPaddedUid(d.open(t, fields{"fake": true})) })
 }
 
 func TestCalls(t *testing.T) {
 	c, drivers := startCluster(t, currentBinaries(t), 3), startDrivers(t)
 	testCalls(t, c, drivers)
+	forEach(t, "PaddedUid", drivers, func(t *testing.T, d *driver) { testPaddedUid(d.open(t, c.options())) })
 	forEach(t, "LargeWatch", drivers, func(t *testing.T, d *driver) {
 		s := d.open(t, c.options())
 		keys, tooLong := s.manyKeys(), strings.Repeat("x", 200)
@@ -202,13 +205,25 @@ var uids atomic.Int32
 
 func testUids(s session) {
 	uid := fmt.Sprint(uids.Add(1))
-	s.ok("watch", fields{"keys": []string{"00" + uid}}, nil)
+	s.ok("watch", fields{"keys": []string{uid}}, nil)
 	s.want("alloc", fields{"key": uid}, first(1))
-	s.want("alloc", fields{"key": "0" + uid}, first(2))
-	s.awaitValue("00"+uid, 2)
+	s.awaitValue(uid, 1)
 	for _, key := range []string{"alice", "-1", "4294967296"} {
 		s.refused(s.call("alloc", fields{"key": key}), "invalid_argument", "")
 	}
+}
+
+// testRepeatedKey lists a key twice in one call, where one request ID would give both the same number.
+func testRepeatedKey(s session) {
+	a, b := s.key("a"), s.key("b")
+	s.refused(s.call("alloc_many", fields{"keys": []string{a, b, a}, "request_id": "batch"}), "invalid_argument", "appears twice")
+	s.want("alloc_many", fields{"keys": []string{a, b}, "request_id": "batch"}, `[{"first":"1"},{"first":"1"}]`)
+	s.want("alloc_many", fields{"keys": []string{a, b, a}}, `[{"first":"2"},{"first":"2"},{"first":"3"}]`)
+}
+
+// testPaddedUid is no part of testCalls, because servers of 0.4.0 accept such a uid.
+func testPaddedUid(s session) {
+	s.refused(s.in("uid").call("alloc", fields{"key": "042"}), "invalid_argument", "leading zeros")
 }
 
 func testRefusals(s session) {

@@ -3,12 +3,17 @@
 package conformance
 
 import (
+	"io"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
 )
 
 func concatenate(t *testing.T, to string, files ...string) {
@@ -46,6 +51,7 @@ func testCredentials(t *testing.T, c *testCluster, drivers []*driver) {
 			t.Errorf("opening a client with a CA and a token, but no address: got %v", m)
 		}
 	})
+	forEach(t, "NoTokenInClearText", drivers, func(t *testing.T, d *driver) { testNoTokenInClearText(t, c, d) })
 	certificate := fields{"token": nil, "cert": c.dir + "/admin/admin.crt", "key": c.dir + "/admin/admin.key"}
 	forEach(t, "ClientCertificate", drivers, func(t *testing.T, d *driver) {
 		s := d.open(t, c.options().with(certificate))
@@ -80,6 +86,31 @@ func testCredentials(t *testing.T, c *testCluster, drivers []*driver) {
 		}
 	})
 }
+
+// testNoTokenInClearText gives a client a URL with http:// for a node that has TLS, and records what it sends.
+func testNoTokenInClearText(t *testing.T, c *testCluster, d *driver) {
+	var wire testlog.Buffer
+	recorder := tcpproxy.Listen(t, "127.0.0.1")
+	recorder.Serve(func(conn net.Conn) {
+		recorder.Forward(recordedConn{conn, &wire}, net.JoinHostPort(c.nodes[0].host, httpPort), nil, nil)
+	})
+	options := c.options().with(fields{"urls": []string{"http://" + recorder.Addr()}})
+	if m := d.send(options.with(fields{"op": "open", "client": "plain"}))[0]; m.Error == nil || !strings.Contains(m.Error.Message, "https://") {
+		t.Errorf("opening a client with a CA and a URL with http://: got %v", m)
+	}
+	s := d.open(t, options.with(fields{"ca": nil}))
+	s.refused(s.call("alloc", fields{"key": "a"}), "unexpected_reply", "https://")
+	if sent := wire.String(); !strings.Contains(sent, "HEAD /v1/") || strings.Contains(sent, c.token) {
+		t.Errorf("the client has sent its token, or no probe, in %d bytes", len(sent))
+	}
+}
+
+type recordedConn struct {
+	net.Conn
+	record io.Writer
+}
+
+func (c recordedConn) Read(b []byte) (int, error) { return io.TeeReader(c.Conn, c.record).Read(b) }
 
 // startWatching returns a session for each driver, whose watch has seen its key "a" reach 1.
 func startWatching(t *testing.T, drivers []*driver, options fields) (all []session) {

@@ -5,10 +5,14 @@ package conformance
 import (
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -87,7 +91,8 @@ func (change repointing) test(t *testing.T, d *driver, name, before, after strin
 		}
 		return sum
 	}
-	d.open(t, fields{"urls": []string{"http://" + after}, "timeout_ms": patience.Milliseconds() / 2}).ok("current", fields{"key": key}, nil)
+	restarted := d.open(t, fields{"urls": []string{"http://" + after}, "timeout_ms": patience.Milliseconds() / 2})
+	restarted.ok("current", fields{"key": key}, nil)
 	s.ok("advance", fields{"key": key, "to": fmt.Sprint(oldCount)}, nil)
 	testenv.Eventually(t, patience, "a call that bypasses the seeds", func() bool {
 		sum := relayed()
@@ -97,31 +102,60 @@ func (change repointing) test(t *testing.T, d *driver, name, before, after strin
 	s.ok("watch", fields{"keys": []string{key}}, nil)
 	s.awaitValue(key, alloc())
 	// ID calls go to a seed, so the old cluster goes on replying over a connection that the balancer has kept.
-	newID := func() { s.ok("new_ids", fields{"kind": "uuid4"}, nil) }
-	newID()
+	s.ok("new_ids", fields{"kind": "uuid4"}, nil)
 
 	for _, r := range balancers[change.seeds-change.moved:] {
 		r.repoint(after, change.closes)
 	}
 	// The checks reach a moved seed after those that stay. One more interval is for a busy machine.
 	deadline := time.Now().Add(time.Duration(change.seeds-change.moved+2) * checkEvery)
-	for alloc() > oldCount {
+	m := s.call("alloc", fields{"key": key})
+	for ; m.Error == nil; m = s.call("alloc", fields{"key": key}) {
 		if time.Now().After(deadline) {
 			t.Fatal("the client stays with the old cluster")
 		}
 		if !change.closes {
-			newID()
+			s.call("new_ids", fields{"kind": "uuid4"})
 		}
 		time.Sleep(callPause)
 	}
-	const calls = 20
-	for want := 2; want <= calls; want++ {
-		newID()
-		s.want("alloc", fields{"key": key}, first(want))
-		time.Sleep(callPause)
+	s.refused(m, "wrong_cluster", "restart")
+	s.refused(s.call("new_ids", fields{"kind": "uuid4"}), "wrong_cluster", "restart")
+	s.awaitUpdate("the other cluster", func(m message) bool { return m.Error != nil && m.Error.Kind == "wrong_cluster" })
+	restarted.want("current", fields{"key": key}, `"0"`)
+
+	for _, r := range balancers {
+		r.repoint(before, true)
 	}
-	s.awaitValue(key, calls)
-	if n := strings.Count(d.stderr.String(), "numbers may repeat"); n != 1 {
-		t.Errorf("the client has warned %d times, want once", n)
+	testenv.Eventually(t, patience, "a call after the correction", func() bool { return s.call("current", fields{"key": key}).Error == nil })
+	if got := alloc(); got <= oldCount {
+		t.Errorf("got number %d", got)
 	}
+}
+
+// TestStrayNodeBehindABalancerIsSkipped has a balancer that leads two of three connections to another cluster, and
+// allows one request on each.
+func TestStrayNodeBehindABalancerIsSkipped(t *testing.T) {
+	bin := currentBinaries(t)
+	own, stray := startPlainCluster(t, bin), startPlainCluster(t, bin)
+	forEach(t, "Calls", startDriverOfEachLanguage(t), func(t *testing.T, d *driver) {
+		var mixed atomic.Bool
+		var requests atomic.Int32
+		forward := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+			target := own
+			if mixed.Load() && requests.Add(1)%3 != 0 {
+				target = stray
+			}
+			r.SetURL(&url.URL{Scheme: "http", Host: target})
+		}}
+		balancer := httptest.NewUnstartedServer(http.StripPrefix("/seq", forward))
+		balancer.Config.SetKeepAlivesEnabled(false)
+		balancer.Start()
+		t.Cleanup(balancer.Close)
+		s := d.open(t, fields{"urls": []string{balancer.URL + "/seq"}, "token": "unchecked", "timeout_ms": patience.Milliseconds() / 2})
+		for i := range 20 {
+			s.want("alloc", fields{"key": s.key("a")}, first(i+1))
+			mixed.Store(true)
+		}
+	})
 }

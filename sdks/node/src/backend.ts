@@ -65,8 +65,8 @@ export class Entry implements Timeline {
 
 /** The receiving end of a watch. */
 export interface Sink {
-  /** `switches` is how often the client had moved to another cluster when it asked for the value. */
-  value(key: string, current: bigint, switches: number): void;
+  /** `restored` is the time of the cluster's latest restore before the value. */
+  value(key: string, current: bigint, restored: number): void;
   /** Reports a key that cannot be watched, and removes it. */
   drop(key: string, error: SeqsvrError): void;
   fail(error: SeqsvrError): void;

@@ -56,6 +56,20 @@ export function checkList<T>(keys: Iterable<T>): T[] {
   return [...keys];
 }
 
+/** Under one request ID, a key's second entry would count as a retry of its first. */
+export function checkDistinct(keys: Key[]): void {
+  const seen = new Set<string>();
+  for (const key of keys.map(String)) {
+    if (seen.has(key)) {
+      const name = JSON.stringify(key.slice(0, 160));
+      throw invalid(
+        `key ${name} appears twice with one request ID: list it once, or make a call with its own ID for each`,
+      );
+    }
+    seen.add(key);
+  }
+}
+
 /** JavaScript ignores a misspelled or misplaced option, and an ignored request ID would allocate twice. */
 export function checkOptions<T>(options: T, names: readonly string[]): T {
   if (Object.prototype.toString.call(options) !== "[object Object]") {

@@ -3,7 +3,7 @@ import { isLoopback } from "./addresses.js";
 import { checkDuration, invalid } from "./check.js";
 import { clearTimeout, performance, setTimeout } from "./clock.js";
 import { Endpoint } from "./endpoint.js";
-import type { Request } from "./exchange.js";
+import type { Probe, Request } from "./exchange.js";
 import type { Head } from "./head.js";
 import { Latency } from "./latency.js";
 import type { TlsPaths } from "./tlsfiles.js";
@@ -22,8 +22,10 @@ export class Node {
   oldUntil = 0;
   /** Whether the node has served a request since the client last moved to it from another node. */
   proven = false;
-  /** Set while the node's latest answer shows that it may belong to another cluster. */
-  mismatch: { clusterId: string | undefined } | undefined;
+  /** Whether the node's latest answer shows that it cannot check the cluster ID. */
+  unchecked = false;
+  /** Whether the peer, such as a simple proxy, has closed a connection after its first reply. */
+  closesConnections = false;
   /** The node's address in the route table, if it is there. */
   address = "";
   /** False from a node's discovery or silence until it passes a check. */
@@ -67,8 +69,6 @@ export function backgroundRequest(method: "GET" | "HEAD", path: string, ownConne
 interface Observer {
   /** Learns from the end of each request. */
   heard(node: Node, request: Request, silent: boolean): void;
-  /** The client has moved to another cluster. */
-  forget(): void;
 }
 
 /** Knows the nodes, and sends them requests with the client's credentials and the cluster ID. */
@@ -80,8 +80,9 @@ export class Cluster {
   readonly #insists: boolean;
   discovery: Observer | undefined;
   #discovered: Node[] = [];
-  /** How often the client has moved to another cluster. */
-  switches = 0;
+  seedCheck: { startIfDue(): void; suspect(): void } | undefined;
+  /** The ID of another cluster while most seeds lead to it. */
+  otherCluster: string | undefined;
   /** The part of an attempt's time that is left for the network, in milliseconds. */
   readonly transitTime: number;
   readonly #latencies = new Map<string, Latency>();
@@ -106,6 +107,9 @@ export class Cluster {
     const first = this.seeds[Math.floor(Math.random() * this.seeds.length)];
     if (!first) throw invalid("urls is empty: give the HTTP address of at least one node");
     this.current = first;
+    if ((files.ca || files.cert) && this.seeds.some(({ endpoint }) => !endpoint.secure)) {
+      throw invalid("TLS is configured, but a URL has http://, which would send the token in clear text: use https://");
+    }
     // Only a proxy has a path.
     const direct = this.seeds.every(({ url }) => url.pathname === "/");
     const discovery = checkDiscovery(options.discovery, env("SEQ_DISCOVERY"));
@@ -222,20 +226,19 @@ export class Cluster {
   /** Like `send`, but starts no discovery. */
   async exchange(node: Node, request: Request): Promise<string> {
     const wasOld = node.old;
-    const { switches } = this;
     const token = typeof this.#token === "string" ? this.#token : await this.#askForToken(this.#token, request.timeout);
-    if (switches !== this.switches) throw switched(); // A watch's request holds a position in the old cluster.
+    if (this.otherCluster !== undefined) throw this.#wrongCluster();
     const onStream = (reply: Head) => {
       this.#accept(node, reply);
       this.discovery?.heard(node, request, false);
     };
-    const identity = node.seed ? undefined : (this.#clusterId ?? "");
     const { reply, text } = await this.#transport.send(
       node.endpoint,
       this.#headers(token),
       request,
       onStream,
-      identity,
+      this.#probeFor(node, token),
+      !node.seed,
     );
     if (reply.status === 200) {
       if (this.pinned && !reply.clusterId) throw this.#unchecked(node);
@@ -243,7 +246,11 @@ export class Cluster {
       return text;
     }
     const failure = Failure.ofReply(reply.status, text);
-    if (failure.kind === "wrong_cluster") throw this.#mismatch(node, failure, reply.clusterId);
+    if (failure.kind === "wrong_cluster") {
+      // A load balancer may lead the next connection to a node of the right cluster.
+      request.exchange?.connection.retire();
+      this.seedCheck?.suspect();
+    }
     // A new token may not have reached this node's Set yet, so the seeds decide.
     if (reply.status === 401 && !node.seed) throw new Failure(failure.kind, failure.message, 421);
     const lacksRoute = request.stream !== undefined && failure.kind === "not_found";
@@ -253,7 +260,7 @@ export class Cluster {
       node.oldUntil = performance.now() + 60_000;
       throw oldNode;
     }
-    node.mismatch = undefined;
+    node.unchecked = false;
     throw failure;
   }
 
@@ -264,26 +271,43 @@ export class Cluster {
     return reply.clusterId;
   }
 
-  /** A restore changes the ID on all nodes. A minority is more likely another cluster at a reused address. */
-  followMajority(clusterId: string, voters: Node[]): void {
-    if (clusterId === this.#clusterId || 2 * voters.length <= this.seeds.length) return;
-    const change = `the cluster ID has changed from ${this.#clusterId} to ${clusterId}`;
-    process.emitWarning(`${change}, so numbers may repeat: set clusterId to refuse other clusters`, "SeqsvrWarning");
-    this.#clusterId = clusterId;
-    this.switches++;
-    for (const seed of this.seeds) seed.mismatch = undefined;
-    if (!voters.includes(this.current)) this.current = voters[0] ?? this.current;
-    this.discovery?.forget();
-    // A load balancer may keep these connections at the old cluster. Watches reconnect, and so follow.
-    this.#transport.reset(switched());
+  /** Runs for each piece of a watch's stream, and throws if the stream must end. */
+  checkStream(): void {
+    if (this.discovers) this.seedCheck?.startIfDue();
+    if (this.otherCluster !== undefined) throw this.#wrongCluster();
   }
 
   close(): void {
     this.#transport.close();
   }
 
+  #wrongCluster(): Failure {
+    this.seedCheck?.suspect(); // The next vote may find that the addresses have been corrected.
+    const problem = `the client's addresses lead to the cluster with ID ${this.otherCluster}, not ${this.#clusterId}`;
+    const remedy = "correct the addresses; if the cluster was rebuilt, restart this program with the new cluster ID";
+    return new Failure("wrong_cluster", `${problem}: ${remedy}`, 409);
+  }
+
+  /** Before a new connection carries a token, a discovered address must name the cluster, and a seed must not want TLS. */
+  #probeFor(node: Node, token: string): Probe | undefined {
+    if (!node.seed) {
+      const expected = this.#clusterId ?? "";
+      return ({ clusterId }) =>
+        clusterId === expected
+          ? undefined
+          : new Failure("unavailable", "the address does not belong to this cluster", 0);
+    }
+    if (!token || node.endpoint.secure || node.closesConnections) return undefined;
+    return ({ status, clusterId, keptFor }) => {
+      // A TLS port answers plain HTTP with 400, and a proxy may redirect it.
+      if (!clusterId && status >= 300 && status <= 400) return Failure.ofReply(status, "");
+      node.closesConnections = keptFor === 0;
+      return node.closesConnections ? new Failure("unavailable", "the connection was closed", 0) : undefined;
+    };
+  }
+
   #accept(node: Node, reply: Head): void {
-    node.mismatch = undefined;
+    node.unchecked = false;
     this.#clusterId ??= reply.clusterId;
   }
 
@@ -312,23 +336,9 @@ export class Cluster {
 
   #unchecked(node: Node): Failure {
     const message = `${node.url.host} cannot check the cluster ID: upgrade it to a release after 0.4.0`;
-    return this.#mismatch(node, new Failure("unsupported", message, 421), undefined);
+    node.unchecked = true;
+    return new Failure("unsupported", message, this.seeds.every((seed) => seed.unchecked) ? 409 : 421);
   }
-
-  #mismatch(node: Node, failure: Failure, clusterId: string | undefined): Failure {
-    node.mismatch = { clusterId };
-    if (this.pinned) {
-      const final = this.seeds.every((other) => other.mismatch);
-      return final ? new Failure(failure.kind, failure.message, 409) : failure;
-    }
-    const voters = this.seeds.filter((seed) => seed.mismatch?.clusterId === clusterId);
-    if (clusterId) this.followMajority(clusterId, voters);
-    return failure;
-  }
-}
-
-function switched(): Failure {
-  return new Failure("unavailable", "the client has moved to another cluster", 503);
 }
 
 /** Returns undefined if the application has not chosen. */

@@ -12,8 +12,6 @@ const closingMargin = 1000;
 
 /** The exchange that has a connection to itself. */
 export interface User {
-  /** Whether the exchange would only begin on the connection, or would stay there for good. */
-  readonly movable: boolean;
   connected(): void;
   received(bytes: Buffer): void;
   /** The connection has ended, in an orderly way if there is no error. */
@@ -82,6 +80,12 @@ export class Connection {
     this.expiresAt = this.idleSince + idleTime;
     this.#expiry ??= setTimeout(() => this.#expire(), idleTime).unref();
     this.pool.keep(this);
+  }
+
+  /** Closes the connection as soon as it is idle. */
+  retire(): void {
+    this.retired = true;
+    if (!this.user) this.close();
   }
 
   close(error?: Error): void {

@@ -3,7 +3,6 @@ import { backgroundRequest, type Cluster, type Node } from "./cluster.js";
 import type { Request } from "./exchange.js";
 import type { Router } from "./router.js";
 import type { TableJson } from "./routetable.js";
-import { SeedCheck } from "./seedcheck.js";
 
 /** A program that ends after one call need not wait for discovery. Times are in milliseconds. */
 const startDelay = 20;
@@ -29,21 +28,18 @@ export class Discovery {
   /** The fetches since a table last brought what a reply had announced. */
   #polls = 0;
   #explained = false;
-  readonly #seedCheck: SeedCheck;
 
   constructor(
     private readonly cluster: Cluster,
     private readonly router: Router,
-  ) {
-    this.#seedCheck = new SeedCheck(cluster);
-  }
+  ) {}
 
   /** Learns from a request. If it was `silent`, the client may soon need every address. */
   heard(node: Node, request: Request, silent: boolean): void {
     const { routes, congested = false } = request.exchange?.reply ?? {};
     const now = performance.now();
     this.#checkNodes(now, silent);
-    if (!congested) this.#seedCheck.startIfDue(now);
+    if (!congested) this.cluster.seedCheck?.startIfDue();
     if (!routes || now < this.#fetchAt) return;
     const lag = this.#lag(routes);
     const wantsPoll = now >= this.#pollAt && !congested && (lag < 0 || this.#lacksSet());
@@ -51,13 +47,6 @@ export class Discovery {
       this.#fetchAt = Infinity;
       setTimeout(() => void this.#fetch(node, routes, lag > 0), startDelay).unref();
     }
-  }
-
-  forget(): void {
-    this.#table = undefined;
-    this.#installed = false;
-    this.#nodes = this.cluster.discover([]);
-    this.router.clear();
   }
 
   /** Positive if a node has newer routes. Negative if it has older ones, as after a restore. */
@@ -74,12 +63,10 @@ export class Discovery {
   }
 
   async #fetch(node: Node, announced: string[], newer: boolean): Promise<void> {
-    const switches = this.cluster.switches;
     this.#recommended = announced[3];
     try {
       const text = await this.cluster.exchange(node, backgroundRequest("GET", "/v1/routes", false));
-      const table = JSON.parse(text) as TableJson;
-      if (switches === this.cluster.switches) this.#adopt(table);
+      this.#adopt(JSON.parse(text) as TableJson);
     } catch {
       // Nodes forward the calls meanwhile.
     }

@@ -13,6 +13,7 @@ import { Discovery } from "./discovery.js";
 import { StreamFeed } from "./feed.js";
 import { List, type Listed } from "./list.js";
 import { type Route, Router } from "./router.js";
+import { SeedCheck } from "./seedcheck.js";
 import type { ClientOptions, Operation } from "./types.js";
 import { largeCall } from "./window.js";
 import { hasKeys, maxKeyListBytes, sizeOf } from "./wire.js";
@@ -61,6 +62,7 @@ export class Dispatcher implements Backend {
 
   constructor(options: ClientOptions) {
     this.#cluster = new Cluster(options);
+    this.#cluster.seedCheck = new SeedCheck(this.#cluster);
     if (this.#cluster.discovers) this.#cluster.discovery = new Discovery(this.#cluster, this.router);
   }
 

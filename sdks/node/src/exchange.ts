@@ -35,6 +35,9 @@ export interface Request {
   exchange?: Exchange;
 }
 
+/** Judges the reply to a HEAD request without credentials, and returns why the connection must not be used. */
+export type Probe = (head: Head) => Failure | undefined;
+
 export interface Response {
   reply: Head;
   /** The body, unless it was streamed. */
@@ -70,8 +73,8 @@ export class Exchange implements User, Receiver {
     /** The header lines, each with its line end. */
     private readonly headers: string,
     private readonly onStream: ((head: Head) => void) | undefined,
-    /** The cluster ID that the peer must show before it gets the request and its token. */
-    private identity: string | undefined,
+    /** What the peer must pass before it gets the request and its token. */
+    private probe: Probe | undefined,
   ) {
     this.done = new Promise((resolve, reject) => {
       this.#resolve = resolve;
@@ -87,12 +90,8 @@ export class Exchange implements User, Receiver {
     }
   }
 
-  get movable(): boolean {
-    return !this.#sent || this.request.stream !== undefined;
-  }
-
   connected(): void {
-    if (this.identity !== undefined) return this.#write("HEAD", "/v1/", "", "");
+    if (this.probe) return this.#write("HEAD", "/v1/", "", "");
     const { method, path, body } = this.request;
     const content = body();
     if (content === undefined) {
@@ -118,8 +117,9 @@ export class Exchange implements User, Receiver {
   }
 
   head(head: Head): void {
-    if (this.identity !== undefined) {
-      if (head.clusterId !== this.identity) this.fail("the address does not belong to this cluster");
+    if (this.probe) {
+      const failure = this.probe(head);
+      if (failure) this.#endWith(failure);
       return;
     }
     this.reply = head;
@@ -145,16 +145,19 @@ export class Exchange implements User, Receiver {
 
   closed(error?: Error): void {
     if (!error && this.#parser?.endsAtClose) return this.#complete(false);
-    if (error instanceof Failure) return this.fail(error.message, error.status);
     this.fail(explain(error, this.#sent && !this.reply));
   }
 
   /** Ends the exchange at once, and closes its connection. */
-  fail(message: string, status = 0): void {
+  fail(message: string): void {
+    this.#endWith(new Failure("unavailable", message, 0, this.#sent));
+  }
+
+  #endWith(failure: Failure): void {
     if (this.#ended) return;
     this.#end();
     this.connection.close();
-    this.#reject(new Failure("unavailable", message, status, this.#sent));
+    this.#reject(failure);
   }
 
   /** A stream times out only after a silence. */
@@ -179,9 +182,9 @@ export class Exchange implements User, Receiver {
   #complete(inStep: boolean): void {
     const { connection, reply } = this;
     if (!reply) {
-      // The peer has shown its identity.
+      // The peer has passed the probe.
       if (!inStep) throw new MalformedReply("the reply to HEAD has a body");
-      this.identity = undefined;
+      this.probe = undefined;
       return this.connected();
     }
     this.#end();

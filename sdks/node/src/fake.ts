@@ -38,7 +38,7 @@ export class FakeClient extends Client {
   }
 }
 
-/** A result without its key. One counter has several keys, such as the uids 30 and 030. */
+/** A result without its key. */
 type Keyless<T> = Omit<T, "key">;
 
 class Counter {
@@ -141,10 +141,10 @@ class Memory implements Backend {
 
   counter(space: string, key: string): Counter {
     if (Buffer.byteLength(key) > 128) throw invalid("the key is too long: want 1 to 128 bytes");
-    if (space === "uid" && (!/^[0-9]+$/.test(key) || Number(key) > maxUid)) {
-      throw invalid(`uid ${JSON.stringify(key)} is not an integer from 0 to ${maxUid}`);
+    if (space === "uid" && (!/^(0|[1-9][0-9]*)$/.test(key) || Number(key) > maxUid)) {
+      throw invalid(`uid ${JSON.stringify(key)} is not an integer from 0 to ${maxUid} without leading zeros`);
     }
-    const name = JSON.stringify([space, space === "uid" ? Number(key) : key]);
+    const name = JSON.stringify([space, key]);
     const counter = this.#counters.get(name) ?? new Counter();
     this.#counters.set(name, counter);
     return counter;

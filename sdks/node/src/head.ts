@@ -10,6 +10,8 @@ export class Head {
   congested = false;
   /** The fields of Seqsvr-Routes: the map's version, the Set, its version and its preferred node. */
   routes: string[] | undefined;
+  /** For a stream, the time of the cluster's latest restore. */
+  restored = 0;
   /** The milliseconds that the node took, or 0 if it has not said so. */
   nodeTime = 0;
   /** The milliseconds for which the peer keeps the connection after this reply. */
@@ -56,6 +58,9 @@ export function parseHead(text: string): Head {
         break;
       case "seqsvr-congested":
         head.congested = value === "1";
+        break;
+      case "seqsvr-restored":
+        head.restored = Number(value) || 0;
         break;
       case "seqsvr-routes":
         head.routes = value.split(" ");

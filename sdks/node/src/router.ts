@@ -49,10 +49,4 @@ export class Router {
     });
     this.generation++;
   }
-
-  clear(): void {
-    this.#table = undefined;
-    this.#sets.clear();
-    this.generation++;
-  }
 }

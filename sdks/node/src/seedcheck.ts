@@ -1,8 +1,11 @@
+import { performance } from "./clock.js";
 import type { Cluster, Node } from "./cluster.js";
 
 /** The least milliseconds between the starts of two checks. */
 const interval = 5000;
-/** One address may lead to two clusters, so a seed's vote needs this many equal answers in a row. */
+/** The same, once the client has a sign of another cluster. */
+const suspectInterval = 1000;
+/** One address may lead to two clusters, so a seed's vote for another needs this many equal answers in a row. */
 const answersPerVote = 10;
 /** Fewer failed checks of a seed in a row may be due to a restart. */
 const failuresBeforeWarning = 3;
@@ -14,6 +17,7 @@ const failuresBeforeWarning = 3;
 export class SeedCheck {
   /** Undefined until the client has learned its cluster's ID. */
   #dueAt: number | undefined;
+  #suspectAt = -Infinity;
   #running = false;
   #turn: number;
   /** How many checks of each seed have failed in a row. */
@@ -23,32 +27,43 @@ export class SeedCheck {
     this.#turn = cluster.seeds.indexOf(cluster.current); // It was chosen at random, which spreads the clients.
   }
 
-  startIfDue(now: number): void {
-    if (this.cluster.pinned || this.cluster.clusterId === undefined) return;
+  /** Asks the next seed, and the others only if that one names another cluster. */
+  startIfDue(): void {
+    const { pinned, clusterId, seeds } = this.cluster;
+    if (pinned || clusterId === undefined) return;
+    const now = performance.now();
     this.#dueAt ??= now + interval;
     if (now < this.#dueAt || this.#running) return;
     this.#dueAt = now + interval;
-    this.#running = true;
-    void this.#run().finally(() => (this.#running = false));
+    const next = this.#turn++ % seeds.length;
+    void this.#run(seeds.slice(next, next + 1));
   }
 
-  /** The votes are kept here, where no reply on an old connection can erase them. */
-  async #run(): Promise<void> {
+  /** Asks all seeds. */
+  suspect(): void {
+    const now = performance.now();
+    if (now < this.#suspectAt || this.#running) return;
+    this.#suspectAt = now + suspectInterval;
+    void this.#run(this.cluster.seeds);
+  }
+
+  /** A minority for another cluster has more likely reused the seeds' addresses. */
+  async #run(first: Node[]): Promise<void> {
     const { cluster } = this;
-    const { seeds, switches } = cluster;
-    const first = seeds[this.#turn++ % seeds.length];
-    const votes = new Map<Node, string>();
+    const votes: string[] = [];
     const ask = async (seed: Node) => {
       const clusterId = await this.#check(seed);
-      if (clusterId === undefined || switches !== cluster.switches) return;
-      votes.set(seed, clusterId);
-      cluster.followMajority(
-        clusterId,
-        seeds.filter((voter) => votes.get(voter) === clusterId),
-      );
+      if (clusterId === undefined) return;
+      votes.push(clusterId);
+      if (2 * votes.filter((vote) => vote === clusterId).length <= cluster.seeds.length) return;
+      cluster.otherCluster = clusterId === cluster.clusterId ? undefined : clusterId;
     };
-    if (first) await ask(first);
-    if (votes.size > 0) await Promise.all(seeds.filter((seed) => seed !== first).map(ask));
+    this.#running = true;
+    await Promise.all(first.map(ask));
+    if (votes.some((vote) => vote !== cluster.clusterId)) {
+      await Promise.all(cluster.seeds.filter((seed) => !first.includes(seed)).map(ask));
+    }
+    this.#running = false;
   }
 
   /** Like `#voteOf`, but a seed that fails has no vote. Calls may bypass that seed, so only a warning shows it. */
@@ -60,7 +75,7 @@ export class SeedCheck {
     } catch (error) {
       const failures = (this.#failures.get(seed) ?? 0) + 1;
       this.#failures.set(seed, failures);
-      if (failures === failuresBeforeWarning && !this.cluster.closed) {
+      if (failures === failuresBeforeWarning && !this.cluster.closed && !this.cluster.pinned) {
         const problem = `${failures} checks of the seed ${seed.endpoint.name} have failed in a row`;
         const risk = "so the client may not notice a move to another cluster";
         process.emitWarning(`${problem}, ${risk}: ${(error as Error).message}`, "SeqsvrWarning");
@@ -69,13 +84,14 @@ export class SeedCheck {
     }
   }
 
-  /** Returns the ID of the other cluster that a seed steadily names. */
+  /** Returns the ID of the cluster that a seed steadily names. For the own one, one answer is enough. */
   async #voteOf(seed: Node): Promise<string | undefined> {
-    const other = await this.cluster.identify(seed);
-    if (other === this.cluster.clusterId) return undefined;
-    for (let answers = 1; answers < answersPerVote; answers++) {
-      if ((await this.cluster.identify(seed)) !== other) return undefined;
+    const answers = new Set<string>();
+    for (let i = 0; i < answersPerVote; i++) {
+      const clusterId = await this.cluster.identify(seed);
+      if (clusterId === this.cluster.clusterId) return clusterId;
+      answers.add(clusterId);
     }
-    return other;
+    return answers.size === 1 ? [...answers][0] : undefined;
   }
 }

@@ -1,5 +1,5 @@
 import type { Calls } from "./calls.js";
-import { checkCount, checkKey, checkList, checkNumber, checkText, invalid } from "./check.js";
+import { checkCount, checkDistinct, checkKey, checkList, checkNumber, checkText, invalid } from "./check.js";
 import type { SeqsvrError } from "./errors.js";
 import { newRequestId } from "./requestid.js";
 import type { Advanced, AdvanceOptions, Allocation, AllocOptions, CallOptions } from "./types.js";
@@ -26,9 +26,11 @@ export class Space {
     return this.#calls.one("alloc", this.name, key, options, allocArguments(options));
   }
 
-  /** Allocates for each key. A request ID applies to all of them. */
+  /** Allocates for each key. A request ID applies to all of them, and then no key may appear twice. */
   async allocMany(keys: Iterable<Key>, options: AllocOptions = {}): Promise<(Allocation | SeqsvrError)[]> {
-    return this.#calls.many("alloc", this.name, checkList(keys), options, allocArguments(options));
+    const list = checkList(keys);
+    if (options?.requestId !== undefined) checkDistinct(list);
+    return this.#calls.many("alloc", this.name, list, options, allocArguments(options));
   }
 
   /** Returns the last number issued for a key, or 0. */

@@ -47,7 +47,6 @@ export class EventStream {
   #events = 0;
   #firstHeardAt = Infinity;
   #failures = 0;
-  #clusterSwitches: number;
   #awaitingTurn = false;
   #leaving = false;
   #connection: { node: Node; request: Request } | undefined;
@@ -68,7 +67,6 @@ export class EventStream {
     this.unserved = new Set(keys);
     this.bytes = Buffer.byteLength(JSON.stringify(keys));
     this.#initialKeys = keys.length;
-    this.#clusterSwitches = cluster.switches;
     void this.#run();
   }
 
@@ -132,10 +130,6 @@ export class EventStream {
     const { cluster } = this;
     while (this.#wanted) {
       if (this.keys.size > largeStreamKeys && !(await this.#takeTurn())) return;
-      if (this.#clusterSwitches !== cluster.switches) {
-        this.#clusterSwitches = cluster.switches;
-        this.#position = noPosition;
-      }
       const node = cluster.current;
       const request = this.#request(node);
       this.#connection = { node, request };
@@ -201,6 +195,7 @@ export class EventStream {
   #reader(old: boolean): (text: string) => void {
     let rest = "";
     return (text) => {
+      this.cluster.checkStream();
       this.#firstHeardAt = Math.min(this.#firstHeardAt, performance.now());
       const lines = (rest + text).split("\n");
       rest = lines.pop() ?? "";
@@ -220,7 +215,8 @@ export class EventStream {
     if (!failure) {
       this.#failures = 0;
       this.#stopAwaiting(event.key);
-      if (this.keys.has(event.key)) this.sink.value(event.key, BigInt(event.current), this.#clusterSwitches);
+      const restored = this.#connection?.request.exchange?.reply?.restored ?? 0;
+      if (this.keys.has(event.key)) this.sink.value(event.key, BigInt(event.current), restored);
     } else if (!failure.retryable) {
       if (this.keys.has(event.key)) this.sink.drop(event.key, new RefusedError(failure.kind, failure.message));
     } else if (old) {

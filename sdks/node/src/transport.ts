@@ -1,7 +1,7 @@
 import { performance, setImmediate, setTimeout } from "./clock.js";
 import { Connection, type Pool } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
-import { Exchange, type Request, type Response } from "./exchange.js";
+import { Exchange, type Probe, type Request, type Response } from "./exchange.js";
 import type { Head } from "./head.js";
 import { TlsFiles, type TlsPaths } from "./tlsfiles.js";
 import { Failure } from "./wire.js";
@@ -25,21 +25,21 @@ export class Transport implements Pool {
   }
 
   /**
-   * Rejects only with a Failure. `onStream` runs when a stream begins. A discovered
-   * endpoint has an `identity`, which is the cluster ID that each new connection must show.
+   * Rejects only with a Failure. `onStream` runs when a stream begins. A new connection must pass the `probe`.
    */
   send(
     endpoint: Endpoint,
     headers: string,
     request: Request,
     onStream?: (head: Head) => void,
-    identity?: string,
+    probe?: Probe,
+    discovered = false,
   ): Promise<Response> {
     if (this.closed) return Promise.reject(new Failure("unavailable", "the client is closed", 0));
     if (request.signal?.aborted) return Promise.reject(new Failure("unavailable", "the request was cancelled", 0));
     const idle = request.ownConnection ? undefined : this.#take(endpoint);
-    const connection = idle ?? this.#connect(endpoint, request, identity !== undefined);
-    const exchange = new Exchange(connection, request, headers, onStream, idle ? undefined : identity);
+    const connection = idle ?? this.#connect(endpoint, request, discovered);
+    const exchange = new Exchange(connection, request, headers, onStream, idle ? undefined : probe);
     if (!request.background) {
       this.#usedAt = exchange.activeAt;
       this.#used = endpoint;
@@ -66,17 +66,7 @@ export class Transport implements Pool {
   /** Closes the present connections to an endpoint as soon as they are idle. */
   retire(endpoint: Endpoint): void {
     for (const connection of this.#connections) {
-      if (connection.endpoint !== endpoint) continue;
-      connection.retired = true;
-      if (!connection.user) connection.close();
-    }
-  }
-
-  /** Sends nothing more on the present connections. Only the requests that were written may still get their replies. */
-  reset(cause: Failure): void {
-    for (const connection of this.#connections) {
-      connection.retired = true;
-      if (connection.user?.movable ?? true) connection.close(cause);
+      if (connection.endpoint === endpoint) connection.retire();
     }
   }
 

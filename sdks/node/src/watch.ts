@@ -6,6 +6,7 @@ import type { Key, Update } from "./types.js";
 
 /**
  * Yields each key's current number, and then higher ones. A slow reader gets only the latest.
+ * After a restore, it starts again with the current numbers.
  * The watch reconnects until it is closed, and throws only if the cluster refuses it as a whole.
  */
 export class Watch implements AsyncIterableIterator<Update> {
@@ -17,7 +18,7 @@ export class Watch implements AsyncIterableIterator<Update> {
   readonly #feed: Feed;
   readonly #calls: Calls;
   #readers: (() => void)[] = [];
-  #switches = 0;
+  #restored = 0;
   #closed = false;
   #failure: SeqsvrError | undefined;
 
@@ -26,10 +27,10 @@ export class Watch implements AsyncIterableIterator<Update> {
     if (calls.closed) throw new UnavailableError("closed", "the client is closed");
     this.#calls = calls;
     this.#feed = calls.backend.feed(space, {
-      value: (key, current, switches) => {
-        if (switches > this.#switches) {
-          // The new cluster's numbers count even if they are lower.
-          this.#switches = switches;
+      value: (key, current, restored) => {
+        if (restored > this.#restored) {
+          // A restore can lower counters, so the next values count even if they are lower.
+          this.#restored = restored;
           for (const watched of this.#latest.keys()) this.#latest.set(watched, -1n);
         }
         if (current <= (this.#latest.get(key) ?? current)) return;

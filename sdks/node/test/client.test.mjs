@@ -158,7 +158,7 @@ test("a node of 0.4.0 gets old requests, and its refusal fails only the bad key"
   await assert.rejects(connect(t, [node], { clusterId: "x" }).space("conv").alloc("a"), { kind: "unsupported" });
 });
 
-test("the client follows a new cluster ID unless it was given one", async (t) => {
+test("the client refuses a new cluster ID whether or not it was given one", async (t) => {
   let id = "before";
   const node = await mockNode(t, ({ headers }, response) => {
     response.setHeader("Seqsvr-Cluster-Id", id);
@@ -168,11 +168,7 @@ test("the client follows a new cluster ID unless it was given one", async (t) =>
   assert.deepEqual(firsts([await free.alloc("a"), await pinned.alloc("a")]), [1n, 2n]);
   id = "restored";
   await assert.rejects(pinned.alloc("a"), { kind: "wrong_cluster", mayHaveAllocated: false });
-  assert.equal((await free.alloc("a")).first, 3n);
-  assert.deepEqual(
-    node.requests.slice(-2).map((r) => r.headers["seqsvr-cluster-id"]),
-    ["before", "restored"],
-  );
+  await assert.rejects(free.alloc("a"), { kind: "wrong_cluster", mayHaveAllocated: false });
 });
 
 test("the token is sent, and shown nowhere", async (t) => {
@@ -183,7 +179,10 @@ test("the token is sent, and shown nowhere", async (t) => {
     .alloc("a")
     .catch((error) => error);
   assert.equal(error.kind, "unauthorized");
-  assert.equal(node.requests[0].headers.authorization, "Bearer s3cret");
+  assert.deepEqual(
+    node.requests.map(({ headers }) => headers.authorization),
+    [undefined, "Bearer s3cret"],
+  );
   const hidden = (value) => !inspect(value, { depth: null, showHidden: true }).includes("s3cret");
   assert.ok(hidden([client, client.space("conv"), client.space("conv").watch(), error]));
   for (const options of [
@@ -205,7 +204,7 @@ test("a token function may be async, and one that hangs does not hold its key", 
   let calls = 0;
   const token = () => (calls++ === 0 ? new Promise(() => {}) : Promise.resolve("s3cret"));
   await connect(t, [node], { token, attemptTimeout: 200 }).space("conv").alloc("a");
-  assert.equal(node.requests[0].headers.authorization, "Bearer s3cret");
+  assert.equal(node.requests[1].headers.authorization, "Bearer s3cret");
   const refusing = connect(t, [node], { token: () => Promise.reject(new Error("sealed")) });
   await assert.rejects(refusing.space("conv").alloc("a"), { kind: "unauthorized", message: /sealed/ });
 });

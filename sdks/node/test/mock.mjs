@@ -23,6 +23,7 @@ export async function mockNode(t, intercept = () => false) {
     const request = { method, url, headers, body: JSON.parse((await text(incoming)) || "{}") };
     requests.push(request);
     if (await intercept(request, response, requests.length)) return;
+    if (method === "HEAD") return void response.writeHead(404).end();
     const { keys, counts, n } = request.body;
     const results = keys.map((key, i) => {
       if (key === "bad") return { key, error: problem(400, "invalid_argument") };

@@ -3,11 +3,12 @@ import console from "node:console";
 import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Cluster } from "../dist/src/cluster.js";
-import { connect, mockNode, until } from "./mock.mjs";
+import { connect, mockNode } from "./mock.mjs";
 import { allocs, callUntil, mockCluster, relay, skewClock } from "./network.mjs";
 
 const checks = (node) => node.requests.filter(({ method }) => method === "HEAD");
+
+const wrongCluster = { name: "RefusedError", kind: "wrong_cluster", message: /with ID new, not old/ };
 
 /** Returns a client that has routes. Its seeds are balancers before a node that is not in the routes. */
 async function routed(t, seedCount, options = {}) {
@@ -17,14 +18,15 @@ async function routed(t, seedCount, options = {}) {
   const [direct, front] = old.nodes;
   old.advertised.pop();
   const seeds = await Promise.all(Array.from({ length: seedCount }, () => relay(t, front)));
-  const chat = connect(t, seeds, { token: "s3cret", ...options }).space("chat");
+  const chat = connect(t, seeds, options).space("chat");
   await callUntil(chat, () => allocs(direct) > 0);
   return { skip, warn, old, next, direct, front, seeds, chat };
 }
 
 test("a busy client asks one seed after another, on a new connection and without its token", async (t) => {
-  const { skip, front, seeds, chat } = await routed(t, 2);
+  const { skip, front, seeds, chat } = await routed(t, 2, { token: "s3cret" });
   await chat.alloc("a");
+  front.requests.length = 0; // The first connection has begun with a HEAD too.
   skip(60_000);
   await sleep(30);
   assert.equal(checks(front).length, 0, "the first check is not due at once, and an idle client sends none");
@@ -59,44 +61,34 @@ test("no check starts with a configured ID, during congestion, or while another 
   }
 });
 
-test("calls and watches follow most seeds to another cluster, and leave the old connections", async (t) => {
-  const { skip, warn, old, next, direct, front, seeds, chat } = await routed(t, 3);
+test("calls and watches fail while most seeds lead to another cluster", async (t) => {
+  const { skip, old, next, front, seeds, chat } = await routed(t, 3);
   old.current = 7;
   const watch = chat.watch(["a"]);
   assert.equal((await watch.next()).value.current, 7n);
-  const silent = await mockNode(t, () => true);
-  [seeds[0].to, seeds[1].to, seeds[2].to] = [next.nodes[0], next.nodes[0], silent];
-  await callUntil(chat, () => (skip(1000), warn.callCount() > 0));
-  assert.match(warn.calls[0].arguments[0], /changed from old to new/);
-  const before = direct.requests.length + front.requests.length;
-  assert.ok((await chat.alloc("b")) && allocs(next.nodes[0]) > 0);
-  assert.equal((await watch.next()).value.current, 1n);
-  assert.equal(direct.requests.length + front.requests.length, before);
-  assert.equal(warn.callCount(), 1);
+  [seeds[0].to, seeds[1].to] = [next.nodes[0], next.nodes[0]];
+  await assert.rejects(
+    callUntil(chat, () => (skip(1000), false)),
+    wrongCluster,
+  );
+  await assert.rejects(watch.next(), wrongCluster);
+  assert.equal(allocs(next.nodes[0]), 0);
+  seeds[0].to = front;
+  while ((await chat.allocMany(["a"]))[0] instanceof Error) await sleep(1, skip(1000));
 });
 
-test("a seed in the routes is followed although its old connections still answer", async (t) => {
+test("a seed in the routes is checked although its old connections still answer", async (t) => {
   const skip = skewClock(t);
-  const warn = t.mock.method(process, "emitWarning", () => {}).mock;
   const [old, next] = [await mockCluster(t, "old"), await mockCluster(t, "new")];
   const seed = await relay(t, old.nodes[0]);
   old.advertised = next.advertised = [seed.address];
   const chat = connect(t, [seed]).space("chat");
   await callUntil(chat, () => (skip(1000), checks(old.nodes[0]).length > 0));
-  let release;
-  // Only the read is held, because the client may fetch the routes or check its seed at the same time.
-  old.intercept = ({ url }, response) =>
-    url.startsWith("/v1/current") && (release = () => response.end('{"results":[{"key":"a","current":"9"}]}'));
-  const inFlight = chat.current("a");
-  await until(() => release);
-  await chat.alloc("a");
   seed.to = next.nodes[0];
-  await callUntil(chat, () => (skip(1000), warn.callCount() > 0));
-  const before = old.nodes[0].requests.length;
-  release();
-  assert.equal(await inFlight, 9n);
-  for (let i = 0; i < 5; i++) await chat.alloc("a");
-  assert.deepEqual([old.nodes[0].requests.length, warn.callCount()], [before, 1]);
+  await assert.rejects(
+    callUntil(chat, () => (skip(1000), false)),
+    wrongCluster,
+  );
 });
 
 test("a minority of foreign seeds, or a reply without an ID, changes nothing", async (t) => {
@@ -115,10 +107,9 @@ test("a seed that leads to both clusters has no vote", async (t) => {
   assert.deepEqual([warn.callCount(), allocs(next.nodes[0])], [0, 0]);
 });
 
-test("a client that can use no discovered address follows its seed too", async (t) => {
+test("a client that can use no discovered address checks its seed too", async (t) => {
   const skip = skewClock(t);
   t.mock.method(console, "error", () => {});
-  const warn = t.mock.method(process, "emitWarning", () => {}).mock;
   const [old, next] = [await mockCluster(t, "old"), await mockCluster(t, "new")];
   old.advertised = next.advertised = (await mockCluster(t, "unrelated")).advertised;
   const seed = await relay(t, old.nodes[0]);
@@ -127,10 +118,10 @@ test("a client that can use no discovered address follows its seed too", async (
   // Without a cause for another fetch of the routes, only a check opens a new connection.
   old.intercept = (_, response) => response.removeHeader("Seqsvr-Routes");
   seed.to = next.nodes[0];
-  await callUntil(chat, () => (skip(1000), warn.callCount() > 0));
-  const before = allocs(old.nodes[0]);
-  for (let i = 0; i < 5; i++) await chat.alloc("a");
-  assert.deepEqual([allocs(old.nodes[0]), warn.callCount()], [before, 1]);
+  await assert.rejects(
+    callUntil(chat, () => (skip(1000), false)),
+    wrongCluster,
+  );
 });
 
 test("a client that has learned no cluster ID asks no seed", async (t) => {
@@ -154,20 +145,3 @@ test("a seed whose checks keep failing causes one warning for each run of failur
   assert.deepEqual(warnedBefore.slice(0, 12), [0, 0, 0, 0, 0, 0, 1, 1, 1, 1, 1, 2]);
   assert.match(warn.calls[0].arguments[0], /^3 checks of the seed 127.+ failed in a row.+: HTTP status 403 without/);
 });
-
-test(
-  "a watch follows a switch even if its stream is replaced before it has reconnected",
-  { timeout: 30_000 },
-  async (t) => {
-    const { skip, warn, old, next, seeds, chat } = await routed(t, 1);
-    old.current = 7;
-    const watch = chat.watch(["a", "b", "c"]);
-    assert.equal((await watch.next()).value.current, 7n);
-    t.mock.method(Cluster.prototype, "backoff", () => 60_000);
-    seeds[0].to = next.nodes[0];
-    await callUntil(chat, () => (skip(1000), warn.callCount() > 0));
-    watch.remove(["b", "c"]);
-    skip(1000);
-    assert.equal((await watch.next()).value.current, 1n);
-  },
-);

@@ -67,7 +67,7 @@ class Stub:
                 writer.write(f"data: {json.dumps({'key': body['keys'][0], 'current': number})}\n\n".encode())
                 await asyncio.sleep(0.01)
             raise ConnectionError
-        elif seen.path == "/v1/alloc":
+        elif seen.path.startswith("/v1/alloc"):
             reply = {"results": [{"key": key, "first": number, "count": 1, "prev": 0, "replayed": False} for key in body["keys"]]}
         else:
             reply = self.table if seen.path == "/v1/routes" else {"ids": [{"id": str(number)}]}
@@ -108,7 +108,8 @@ async def stubs(count):
 
 
 def client_of(*seeds, **options):
-    return seqsvr.AsyncClient(**{"urls": [f"http://{seed.address}" for seed in seeds], "token": "t", "attempt_timeout": 60} | options)
+    """By default the client has no token, so that its connections to a seed begin with no HEAD request."""
+    return seqsvr.AsyncClient(**{"urls": [f"http://{seed.address}" for seed in seeds], "token": "", "attempt_timeout": 60} | options)
 
 
 async def until(condition, step=None):

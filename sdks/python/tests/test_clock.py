@@ -38,8 +38,8 @@ async def test_the_fake_reports_changes_from_any_thread_without_a_timer():
     watchdog = threading.Timer(30, loop.call_soon_threadsafe, [test.cancel])
     watchdog.start()
     try:
-        async with fake.async_client() as client, client.space("uid").watch(["007"]) as watch:
-            assert await anext(watch) == seqsvr.Update("007", 0)
+        async with fake.async_client() as client, client.space("uid").watch(["7"]) as watch:
+            assert await anext(watch) == seqsvr.Update("7", 0)
             await client.space("uid").alloc(7)
             assert (await anext(watch)).current == 1
             threading.Thread(target=fake.skip, args=("uid", 7, 10)).start()

@@ -33,6 +33,9 @@ class Node:
             while True:
                 lines = (await reader.readuntil(b"\r\n\r\n")).decode().lower().splitlines()
                 headers = dict(line.split(": ", 1) for line in lines[1:-1])
+                if lines[0].startswith("head"):
+                    writer.write(f"HTTP/1.1 404 X\r\nSeqsvr-Cluster-Id: {self.cluster}\r\n\r\n".encode())
+                    continue
                 body = json.loads(await reader.readexactly(int(headers["content-length"])))
                 self.requests.put_nowait(body)
                 await self.answering.wait()
@@ -131,14 +134,15 @@ def test_a_refusing_address_does_not_keep_the_client_through_its_connection(monk
 
 
 @with_nodes(3)
-async def test_only_a_majority_of_the_addresses_changes_the_cluster(conv, *nodes):
+async def test_only_a_majority_of_the_addresses_fails_the_client(conv, *nodes):
     await conv.alloc("a")
     first, second, third = sorted(nodes, key=lambda node: -node.connections)
     first.cluster, second.status, third.status = "two", 503, 503
     with pytest.raises(seqsvr.UnavailableError):
         await conv.alloc("a", timeout=0.3)
     second.cluster = "two"
-    assert (await conv.alloc("a")).first == 1
+    with pytest.raises(seqsvr.RefusedError, match="wrong_cluster"):
+        await conv.alloc("a")
 
 
 @with_nodes(2, cluster_id="two")

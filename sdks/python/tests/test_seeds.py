@@ -8,42 +8,59 @@ import pytest
 from stubs import client_of, repeat, routed, stubs, table, until
 
 import seqsvr
-from seqsvr._nodes import Nodes
 
 
 @pytest.fixture(autouse=True)
 def _frequent_checks(monkeypatch):
     monkeypatch.setattr("seqsvr._seedcheck.CHECK_EVERY", 0.05)
+    monkeypatch.setattr("seqsvr._seedcheck.SUSPECT_EVERY", 0.05)
 
 
 def calls(client):
     return partial(client.space("uid").alloc, 1)
 
 
-async def test_a_busy_client_and_its_watch_follow_a_balancer_that_keeps_old_connections(caplog):
-    async with routed(1, 1) as (client, (seed,), _), client.space("chat").watch(["a"]) as watch:
+async def first_refusal(client):
+    with pytest.raises(seqsvr.RefusedError) as raised:
+        await until(lambda: False, calls(client))
+    return raised.value
+
+
+def other_cluster(client):
+    return client._state(asyncio.get_running_loop()).backend._transport.nodes.other_cluster
+
+
+async def test_calls_and_watches_fail_until_a_balancer_leads_back_to_their_cluster():
+    async with routed(1, 1, token="t") as (client, (seed,), _), client.space("chat").watch(["a"]) as watch:
         assert (await anext(watch)).current == 100
         assert await client.new_ids("uuid4") == ["100"]
-        seed.cluster, seed.table = "two", None
-        await until(lambda: caplog.messages, calls(client))
-        assert ((await calls(client)()).first, await client.new_ids("uuid4")) == (1, ["1"])
-        assert (await asyncio.wait_for(anext(watch), 10)).current == 1
-    (warning,) = caplog.messages
-    assert "changed from one to two" in warning
+        seed.cluster = "two"
+        assert "lead to the cluster with ID two, not one" in str(await first_refusal(client))
+        for call in (client.new_ids("uuid4"), asyncio.wait_for(anext(watch), 10)):
+            with pytest.raises(seqsvr.RefusedError, match="wrong_cluster"):
+                await call
+        seed.cluster = "one"
+        await until(lambda: not other_cluster(client), lambda: client.space("uid").alloc_many([1]))
+        assert (await calls(client)()).first == 100
     assert not any("authorization" in seen.headers for seen in seed.seen if seen.method == "HEAD")
 
 
 @pytest.mark.parametrize("routes", ["hidden", "unusable"])
-async def test_a_client_without_routes_follows_a_balancer_that_keeps_old_connections(routes, caplog):
+async def test_a_client_without_routes_notices_a_balancer_that_keeps_old_connections(routes):
     async with stubs(2) as (seed, node), client_of(seed) as client:
         seed.table, node.cluster = table(node.address) if routes == "unusable" else None, "other"
         await until(lambda: routes == "hidden" or node.accepted, calls(client))
         await calls(client)()
         seed.cluster = "two"
-        await until(lambda: caplog.messages, calls(client))
-        assert (await calls(client)()).first == 1
-    (warning,) = caplog.messages
-    assert "changed from one to two" in warning
+        assert (await first_refusal(client)).kind == "wrong_cluster"
+
+
+async def test_a_watch_alone_notices_another_cluster():
+    async with stubs(1) as (seed,), client_of(seed) as client, client.space("chat").watch(["a"]) as watch:
+        await anext(watch)
+        seed.cluster = "two"
+        with pytest.raises(seqsvr.RefusedError, match="wrong_cluster"):
+            await asyncio.wait_for(anext(watch), 10)
 
 
 async def test_a_client_that_has_learned_no_cluster_id_sends_no_check():
@@ -54,28 +71,7 @@ async def test_a_client_that_has_learned_no_cluster_id_sends_no_check():
         assert seed.count("HEAD") == 0
 
 
-async def test_a_connection_that_was_busy_during_a_switch_is_not_used_again(caplog):
-    async with routed(1, 1) as (client, (seed,), _):
-        released, answer = asyncio.Event(), seed.answer
-
-        async def answer_late(writer, seen, *rest):
-            if seen.path == "/v1/ids/uuid4":
-                await released.wait()
-            await answer(writer, seen, *rest)
-
-        seed.answer = answer_late
-        slow = asyncio.create_task(client.new_ids("uuid4"))
-        await until(lambda: seed.count("POST", "/v1/ids"))
-        (old,) = (seen.connection for seen in seed.seen if seen.path == "/v1/ids/uuid4")
-        seed.cluster, seed.table = "two", None
-        await until(lambda: caplog.messages, calls(client))
-        released.set()
-        await slow
-        await calls(client)()
-        assert sum(seen.connection == old for seen in seed.seen) == 1
-
-
-async def test_the_first_foreign_seed_makes_the_client_ask_the_others_at_once(caplog, monkeypatch):
+async def test_the_first_foreign_seed_makes_the_client_ask_the_others_at_once(monkeypatch):
     async with routed(3, 1) as (client, seeds, _):
         await until(lambda: all(seed.count("HEAD") for seed in seeds), calls(client))
         monkeypatch.setattr("seqsvr._seedcheck.CHECK_EVERY", 3600)
@@ -83,8 +79,7 @@ async def test_the_first_foreign_seed_makes_the_client_ask_the_others_at_once(ca
             seed.cluster, seed.table = "two", None
         await asyncio.sleep(0.3)
         await calls(client)()
-        await until(lambda: caplog.messages)
-        assert client._state(asyncio.get_running_loop()).router._table is None
+        await until(lambda: other_cluster(client))
 
 
 @pytest.mark.parametrize("other", ["one", ""], ids=["ours", "nameless"])
@@ -97,34 +92,14 @@ async def test_a_minority_of_foreign_seeds_changes_nothing(other, caplog):
     assert [message for message in caplog.messages if other or "have failed in a row" not in message] == []
 
 
-async def test_a_seed_that_leads_to_both_clusters_has_no_vote(caplog):
+async def test_a_seed_that_leads_to_both_clusters_has_no_vote():
     async with routed(1, 1) as (client, (seed,), _):
         answer, before = seed.answer, seed.count("HEAD")
         seed.answer = lambda writer, seen, body, cluster: answer(
             writer, seen, body, "two" if seen.method == "HEAD" and seen.connection % 10 else cluster
         )
-        await until(lambda: caplog.messages or seed.count("HEAD") >= before + 30, calls(client))
-    assert caplog.messages == []
-
-
-async def test_an_outdated_vote_does_not_complete_a_majority(caplog):
-    async with routed(3, 1) as (client, (first, *_), _):
-        nodes = client._state(asyncio.get_running_loop()).backend._transport.nodes
-        check = client._state(asyncio.get_running_loop()).backend._discovery._seed_check
-        await until(lambda: check._asking == 0)
-        asked, stale = sorted(nodes.seeds, key=lambda seed: seed.port != first.port)[:2]
-        first.cluster, stale.other_cluster = "two", "two"
-        check._ask(asked, first=True)
-        await until(lambda: check._asking == 0)
-    assert caplog.messages == []
-
-
-def test_old_connections_neither_erase_a_vote_nor_vote_the_client_back():
-    nodes = Nodes({"urls": "http://127.0.0.1:1,http://127.0.0.1:2,http://127.0.0.1:3"}, has_tls=False)
-    nodes.cluster_id, (a, b, c), now = "one", nodes.seeds, time.monotonic()
-    votes = [(a, "two", now - 1), (a, "one", now - 2), (b, "two", now - 1), (a, "one", now - 2), (c, "one", now - 2)]
-    assert [nodes.vote(*vote) for vote in votes] == [False, False, True, False, False]
-    assert (nodes.cluster_id, nodes.current) == ("two", b)
+        await until(lambda: seed.count("HEAD") >= before + 30, calls(client))
+        assert not other_cluster(client)
 
 
 async def test_checks_keep_their_pace_and_no_connection(monkeypatch):
@@ -179,3 +154,16 @@ async def test_a_seed_whose_checks_keep_failing_causes_one_warning_for_each_run_
     assert warned_before[:12] == [0, 0, 0, 0, 0, 0, 1, 1, 1, 1, 1, 2]
     assert caplog.messages[0].startswith(f"3 checks of the seed {seed.address} have failed in a row")
     assert caplog.messages[0].endswith("HTTP status 200 without a cluster ID")
+
+
+async def test_a_token_follows_only_a_probe_that_shows_no_wish_for_tls():
+    async with stubs(1) as (seed,):
+        for status in (400, 308):
+            seed.cluster, seed.status = "", status
+            async with client_of(seed, token="t") as client:
+                with pytest.raises(seqsvr.RefusedError, match="unexpected_reply"):
+                    await calls(client)()
+        seed.cluster, seed.status = "one", 200
+        async with client_of(seed, token="t") as client:
+            await calls(client)()
+    assert [seen.headers.get("authorization") for seen in seed.seen] == [None, None, None, "bearer t"]

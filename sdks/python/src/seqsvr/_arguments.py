@@ -48,6 +48,15 @@ def key_list(keys: Iterable[Key]) -> tuple[Key, ...]:
     return tuple(keys)
 
 
+def check_distinct(keys: Iterable[Key]) -> None:
+    """Refuses a key that appears twice under one request ID, because the second would count as a retry of the first."""
+    seen = set()
+    for name in filter(None, map(routing_text, keys)):
+        if name in seen:
+            raise invalid(f"key {name[:160]!r} appears twice with one request ID: list it once, or make a call with its own ID for each")
+        seen.add(name)
+
+
 def integer(name: str, value: object, low: int, high: int) -> int:
     if not isinstance(value, int) or isinstance(value, bool) or not low <= value <= high:
         raise invalid(f"{name} must be an integer from {low} to {high}")

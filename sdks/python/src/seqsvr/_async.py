@@ -163,7 +163,7 @@ class AsyncSpace:
     async def alloc_many(
         self, keys: Iterable[Key], count: int = 1, *, request_id: RequestId | None = None, timeout: float | None = None
     ) -> list[Allocation | SeqsvrError]:
-        """Allocates for each key. The request ID applies to all of them."""
+        """Allocates for each key. The request ID applies to all of them, and then no key may appear twice."""
         return await self._client._run(calls.alloc(self.name, keys, count, request_id), timeout)
 
     async def current(self, key: Key, *, timeout: float | None = None) -> int:

@@ -83,7 +83,7 @@ class Attempt:
         # So only slow keys wait longer in a resend, or for a node that has not proved itself yet.
         adaptive = (self._first and node.proven) or all(job.slow for job in jobs)
         wait = self._nodes.attempt_timeout(failures, self._topic if adaptive else "")
-        self._request = Request(node, self._lane.path or "/v1/" + self._lane.operation, self._body, wait)
+        self._request = Request(node, self._lane.path or f"/v1/{self._lane.operation}?numbers=number", self._body, wait)
         self._request.keep_waiting = self._keep_waiting
         if route.choice:
             self._request.avoid_node = route.choice.avoid

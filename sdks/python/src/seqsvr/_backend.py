@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
@@ -117,8 +117,8 @@ class Sink(NamedTuple):
 
     receive: Callable[[Json], None]
     """Takes a key's value or refusal."""
-    forget: Callable[[Collection[str]], None]
-    """Makes the keys' next values count even if they are lower, because another cluster reports them."""
+    restored: Callable[[int], None]
+    """Takes the time of the latest restore, before the values that follow it."""
     fail: Callable[[BaseException], None]
     """Ends the watch."""
 

@@ -10,7 +10,20 @@ from typing import Any, Generic, TypeVar
 from urllib.parse import quote
 
 from . import _timing as timing
-from ._arguments import COUNT_MAX, KEY_BYTES_MAX, REQUEST_ID_BYTES_MAX, Key, Number, RequestId, integer, key_list, key_text, number, text
+from ._arguments import (
+    COUNT_MAX,
+    KEY_BYTES_MAX,
+    REQUEST_ID_BYTES_MAX,
+    Key,
+    Number,
+    RequestId,
+    check_distinct,
+    integer,
+    key_list,
+    key_text,
+    number,
+    text,
+)
 from ._backend import Backend, Entry, Outcome
 from ._clock import monotonic
 from ._config import log
@@ -196,6 +209,8 @@ def only(results: list[T | SeqsvrError]) -> T:
 
 def alloc(space: str, keys: Iterable[Key], count: int, request_id: RequestId | None) -> Call[Allocation]:
     listed = key_list(keys)
+    if request_id is not None and len(listed) > 1:
+        check_distinct(listed)
     return Call(_lane("alloc", space), listed, (count,) * len(listed), _allocation, request_id)
 
 

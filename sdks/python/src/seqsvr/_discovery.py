@@ -10,7 +10,6 @@ from ._errors import SeqsvrError
 from ._nodes import Node
 from ._request import BACKGROUND_TIMEOUT, BACKGROUND_WAITS, OldNodeError, Request, RetryableError, background_request
 from ._router import Router
-from ._seedcheck import SeedCheck
 from ._tasks import Work, spawn
 from ._transport import Transport
 from ._wire import Json
@@ -36,7 +35,6 @@ class Discovery:
         self._nodes: dict[str, Node] = {}
         self._nodes_of_sets: list[list[Node]] = []
         self._installed = False
-        self._switches = transport.nodes.switches
         self._up_to_date: list[str] = []
         """The latest announcement that agreed with the table. Nearly every reply repeats it."""
         self._fetch_at = 0.0
@@ -44,16 +42,13 @@ class Discovery:
         self._polls = 0
         """The fetches since a table last brought what a reply had announced."""
         self._tasks: set[asyncio.Task[None]] = set()
-        self._seed_check = SeedCheck(transport, self._spawn)
 
     def heard(self, request: Request, silent: bool) -> None:
         """Learns from a request. If it was `silent`, the client may soon need every address."""
-        if self._switches != self._transport.nodes.switches:
-            self.forget()
         now = monotonic()
         self._check_nodes(now, silent)
-        if not request.congested and not request.receive:
-            self._seed_check.start_if_due(now)
+        if not request.congested:
+            self._transport.check_seeds()
         if len(request.routes) < 3 or now < self._fetch_at:
             return
         lag = 0 if request.routes == self._up_to_date else self._lag(request.routes)
@@ -90,11 +85,8 @@ class Discovery:
 
     async def _fetch(self, cause: Request, newer: bool) -> None:
         await asyncio.sleep(START_DELAY)  # A timer could start the task after asyncio.run has cancelled the others.
-        switches = self._transport.nodes.switches
         with contextlib.suppress(*_FAILURES, LookupError, TypeError, ValueError):  # nodes forward the calls meanwhile
-            table = await self._transport.call(background_request(cause.node, "/v1/routes", pooled=True))
-            if switches == self._transport.nodes.switches:
-                self._adopt(table)
+            self._adopt(await self._transport.call(background_request(cause.node, "/v1/routes", pooled=True)))
         now = monotonic()
         # A table that is not in use, as behind a load balancer, need not be fresh.
         useful = self._installed and self._lag(cause.routes) <= 0
@@ -118,14 +110,6 @@ class Discovery:
             self._router.install(self._table, self._transport.nodes, self._nodes)
             self._transport.pool.retire(seed for seed in self._transport.nodes.seeds if seed not in self._nodes.values())
             self._installed = True
-
-    def forget(self) -> None:
-        """Drops the routes of the former cluster."""
-        self._switches = self._transport.nodes.switches
-        self._map_version, self._sets, self._nodes_of_sets, self._installed = 0, {}, [], False
-        self._nodes = self._transport.nodes.discover([])
-        self._up_to_date = []
-        self._router.clear()
 
     def _check_nodes(self, now: float, urgent: bool) -> None:
         """For an address that has never answered, the pause doubles without limit."""

@@ -54,10 +54,8 @@ class Node:
         self.checked_at = -math.inf
         self.failed_checks = 0
         self.check_error = ""
-        self.other_cluster = ""
-        """The seed's vote for another cluster."""
-        self.voted_at = -math.inf
-        """When the newest connection that has brought such a vote was opened."""
+        self.closes_connections = False
+        """Whether the peer, such as a simple proxy, has closed a connection after its first reply."""
         self.refusal: RefusedError | None = None
 
     @property
@@ -97,6 +95,8 @@ class Nodes:
         self.seeds = [Node(url) for url in dict.fromkeys(url.strip() for url in urls) if url]
         if not self.seeds:
             raise ValueError("urls is empty")
+        if has_tls and not all(node.secure for node in self.seeds):
+            raise ValueError("TLS is configured, but a URL has http://, which would send the token in clear text: use https://")
         random.SystemRandom().shuffle(self.seeds)
         self.current = self.seeds[0]
         self._discovered: list[Node] = []
@@ -107,10 +107,8 @@ class Nodes:
         cluster_id = options.get("cluster_id")
         self.cluster_id = header_value("cluster_id", os.environ.get("SEQ_CLUSTER_ID", "") if cluster_id is None else cluster_id)
         self.pinned = bool(self.cluster_id)
-        self.switches = 0
-        """How often the client has moved to another cluster."""
-        self.switched_at = -math.inf
-        """When it last did so. The connections from before may still lead to the former cluster."""
+        self.other_cluster = ""
+        """The ID of another cluster while most seeds lead to it."""
         self._attempt_timeout = positive("attempt_timeout", options.get("attempt_timeout"), 0.7)
         self.transit_time = self._attempt_timeout * 3 / 7
         """The part of an attempt's time that is left for the network."""
@@ -183,32 +181,15 @@ class Nodes:
         self.cluster_id = self.cluster_id or cluster_id
 
     def unusable(self, node: Node, refusal: RefusedError) -> None:
-        """Records that a node is not known to be in the configured cluster, and raises the refusal if no seed is."""
+        """Records that a node cannot check the configured cluster ID, and raises the refusal if no seed can."""
         node.refusal = refusal
         if self.pinned and all(n.refusal for n in self.seeds):
             raise refusal
 
-    def vote(self, node: Node, cluster_id: str, opened_at: float) -> bool:
-        """Records the cluster that a node has named on a connection, and reports whether the client has moved to it.
-
-        A load balancer may keep old connections after a change, so they cannot withdraw the vote of a newer one.
-        """
-        if self.pinned or opened_at <= self.switched_at:
-            return False
-        if cluster_id in ("", self.cluster_id):
-            if opened_at >= node.voted_at:
-                node.other_cluster = ""
-            return False
-        node.other_cluster, node.voted_at = cluster_id, max(node.voted_at, opened_at)
-        if 2 * sum(seed.other_cluster == cluster_id for seed in self.seeds) <= len(self.seeds):
-            return False
-        advice = "set cluster_id to refuse other clusters"
-        log.warning("the cluster ID has changed from %s to %s, so numbers may repeat: %s", self.cluster_id, cluster_id, advice)
-        self.cluster_id, self.current, self.switched_at = cluster_id, node, monotonic()
-        self.switches += 1
-        for seed in self.seeds:
-            seed.other_cluster = ""
-        return True
+    def wrong_cluster(self) -> RefusedError:
+        problem = f"the client's addresses lead to the cluster with ID {self.other_cluster}, not {self.cluster_id}"
+        remedy = "correct the addresses; if the cluster was rebuilt, restart this program with the new cluster ID"
+        return RefusedError("wrong_cluster", f"{problem}: {remedy}")
 
 
 def _check_discovery(option: object) -> bool | None:

@@ -1,10 +1,11 @@
 """The idle connections of one event loop."""
 
+import math
 from collections.abc import Callable, Iterable
 
 from ._clock import monotonic
 from ._connection import Connection
-from ._nodes import Node, Nodes
+from ._nodes import Node
 
 IDLE_SECONDS = 60.0  # nodes close a connection after two idle minutes
 
@@ -12,8 +13,7 @@ IDLE_SECONDS = 60.0  # nodes close a connection after two idle minutes
 class Pool:
     """Hands out the connection that was used last, so that the spare ones reach their idle limit."""
 
-    def __init__(self, nodes: Nodes) -> None:
-        self._nodes = nodes
+    def __init__(self) -> None:
         self._idle: dict[Node, list[Connection]] = {}
         self._retired_at: dict[Node, float] = {}
 
@@ -23,14 +23,14 @@ class Pool:
             connection = idle.pop()
             # After the process was frozen, a call may come before the timer of the idle limit.
             fresh = monotonic() - connection.idle_since < IDLE_SECONDS
-            if fresh and connection.error is None and connection.opened_at > self._nodes.switched_at:
+            if fresh and connection.error is None:
                 return connection
             connection.close()
         return None
 
     def put(self, node: Node, connection: Connection, late: bool) -> None:
         """Keeps or closes a connection. A `late` one is used last, because the others may lead to a quicker node."""
-        if not connection.reusable or connection.opened_at <= self._retired_at.get(node, self._nodes.switched_at):
+        if not connection.reusable or connection.opened_at <= self._retired_at.get(node, -math.inf):
             connection.close()
             return
         connection.expire_in(IDLE_SECONDS)

@@ -7,6 +7,7 @@ from ._discovery import Discovery
 from ._feed import StreamFeed
 from ._nodes import Nodes
 from ._router import Router
+from ._seedcheck import SeedCheck
 from ._transport import Transport
 
 
@@ -17,8 +18,10 @@ class Remote:
         self._transport = Transport(nodes, credentials)
         self._coalescer = Coalescer(self._transport, router)
         self._discovery = Discovery(self._transport, router)
+        self._seed_check = SeedCheck(self._transport, router)
+        self._transport.suspect_seeds = self._seed_check.suspect
         if nodes.discovers:
-            self._transport.heard, self._transport.switched = self._discovery.heard, self._discovery.forget
+            self._transport.heard, self._transport.check_seeds = self._discovery.heard, self._seed_check.start_if_due
         self.submit = self._coalescer.submit
 
     def feed(self, space: str, sink: Sink) -> Feed:
@@ -26,5 +29,6 @@ class Remote:
 
     def close(self) -> None:
         self._discovery.close()
+        self._seed_check.close()
         self._coalescer.close()
         self._transport.close()

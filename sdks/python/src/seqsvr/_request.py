@@ -54,6 +54,8 @@ class Request:
     """The fields of the header Seqsvr-Routes: map version, Set, its version, its preferred node."""
     node_time = 0.0
     """The seconds that the node has reported."""
+    restored = 0
+    """For a stream, the time of the cluster's latest restore."""
 
     def __init__(self, node: Node, path: str, body: Callable[[], Json | None], timeout: float) -> None:
         self.node = node

@@ -70,10 +70,6 @@ class Router:
         self._sets = sets
         self.generation += 1
 
-    def clear(self) -> None:
-        self._table, self._sets = None, {}
-        self.generation += 1
-
     def close(self) -> None:
         self.closed = True
         for state in list(self._states):

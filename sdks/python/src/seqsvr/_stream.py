@@ -68,7 +68,6 @@ class EventStream:
         self._first_heard_at = math.inf
         self._failures = 0
         self._old = False
-        self._switches = transport.nodes.switches
         self._task = asyncio.create_task(self._run())
         self._task.add_done_callback(self._ended)
 
@@ -87,11 +86,10 @@ class EventStream:
     def succeed(self, predecessor: EventStream) -> None:
         """Takes over from a stream that has all these keys. It must be called before this one has run."""
         self.predecessor = predecessor
-        self._position, self._switches = predecessor._position, predecessor._switches
+        self._position = predecessor._position
 
     def stop(self) -> None:
         self._task.cancel()
-        self._follow_switch()  # The stream that takes over the keys does not know of an earlier switch.
         self._stop_predecessor()
 
     def remove(self, key: str) -> None:
@@ -129,15 +127,8 @@ class EventStream:
         if not task.cancelled() and (error := task.exception()):
             self._sink.fail(error)
 
-    def _follow_switch(self) -> None:
-        if self._switches != self._transport.nodes.switches:
-            self._switches = self._transport.nodes.switches
-            self._position = NO_POSITION
-            self._sink.forget(self.keys)
-
     async def _run(self) -> None:
         while not self._leaving and await self._take_turn():
-            self._follow_switch()
             try:
                 request = self._request()
                 await self._transport.stream(request, partial(self._receive, request))
@@ -173,7 +164,7 @@ class EventStream:
         if not self._old:
             heartbeat_ms = min(1000, max(100, round(timeout * 1000 * 5 / 14)))
             body = {"partial": True, "space": self._space, "keys": keys, "heartbeat_ms": heartbeat_ms}
-            path = f"/v1/watch?handover=true&resume={quote(self._position, safe=':,=')}"
+            path = f"/v1/watch?numbers=number&handover=true&resume={quote(self._position, safe=':,=')}"
             return Request(node, path, lambda: body, max(timeout, heartbeat_ms * 14 / 5 / 1000))
         path = "/v1/watch?" + urlencode({"space": self._space, "key": keys}, doseq=True)
         if len(path) > OLD_URL_MAX:
@@ -182,6 +173,7 @@ class EventStream:
 
     def _receive(self, request: Request, events: list[Json]) -> None:
         self._first_heard_at = min(self._first_heard_at, monotonic())
+        self._sink.restored(request.restored)
         self._events += len(events)
         if self._events >= self._turn_ends_at:
             self._end_turn()

@@ -37,8 +37,9 @@ class Transport:
     def __init__(self, nodes: Nodes, credentials: Credentials) -> None:
         self.nodes = nodes
         self.heard: Callable[[Request, bool], None] = lambda _request, _silent: None
-        self.switched: Callable[[], None] = lambda: None
-        self.pool = Pool(nodes)
+        self.check_seeds: Callable[[], None] = lambda: None
+        self.suspect_seeds: Callable[[], None] = lambda: None
+        self.pool = Pool()
         self._credentials = credentials
         self._busy: set[Connection] = set()
         self._openers: set[asyncio.Task[None]] = set()
@@ -48,18 +49,13 @@ class Transport:
             connection.close()
         self.pool.close_if(lambda *_: True)
 
-    def vote(self, node: Node, cluster_id: str, opened_at: float) -> None:
-        if self.nodes.vote(node, cluster_id, opened_at):
-            self.pool.close_if(lambda *_: True)
-            self.switched()
-
     async def cluster_of(self, node: Node) -> str:
         """Asks a node for its cluster ID on a new connection, without the token. It raises OSError or ValueError."""
         request, connection = background_request(node, "/v1/", pooled=False), Connection()
         try:
             connection.expire_in(request.timeout, request.keep_waiting)
             await self._connect(node, connection)
-            await connection.head(request.path, node.authority)
+            await connection.head(node.prefix + request.path, node.authority)
         except OSError:
             node.addresses.failed(connection.address)
             raise
@@ -98,6 +94,9 @@ class Transport:
         """Passes the reply's JSON or an error to `done`, once. That may happen before this method returns."""
         node = request.node
         try:
+            if self.nodes.other_cluster:
+                self.suspect_seeds()  # The next vote may find that the addresses have been corrected.
+                raise self.nodes.wrong_cluster()
             if request.old and self.nodes.pinned:
                 raise self._cannot_check(request)
             headers = self._headers(node)
@@ -115,17 +114,25 @@ class Transport:
             self._write(request, connection, headers, done)
             return
 
+        refusals: list[RefusedError] = []
+
         async def open_connection() -> None:
             try:
-                await self._open(node, connection)
+                await self._open(node, connection, has_token="\r\nAuthorization:" in headers)
             except OSError as error:
                 connection.close(error)
+            except RefusedError as error:
+                refusals.append(error)
 
         def opened(task: asyncio.Task[None]) -> None:
             self._openers.discard(task)
             if task.cancelled() or task.exception():
                 connection.close(ConnectionError("the task was cancelled" if task.cancelled() else repr(task.exception())))
-            self._write(request, connection, headers, done)
+            if refusals:
+                connection.close()
+                self._fail(request, connection, refusals[0], done)
+            else:
+                self._write(request, connection, headers, done)
 
         opener = spawn(asyncio.get_running_loop(), open_connection)
         self._openers.add(opener)
@@ -152,7 +159,7 @@ class Transport:
         return outcomes[0]
 
     async def stream(self, request: Request, receive: Callable[[list[Json]], None]) -> None:
-        """Passes on the data of server-sent events until the node ends the stream, or the client moves to another cluster."""
+        """Passes on the data of server-sent events until the node ends the stream, or the seeds lead to another cluster."""
         rest = b""
 
         def split(part: bytes) -> None:
@@ -178,21 +185,27 @@ class Transport:
         await connection.connect(node.addresses, node.port, self._credentials.tls() if node.secure else None)
         node.loopback = is_loopback(connection.address)
 
-    async def _open(self, node: Node, connection: Connection) -> None:
-        """A discovered address must name the client's cluster on a new connection, before that carries a token."""
+    async def _open(self, node: Node, connection: Connection, has_token: bool) -> None:
+        """Before a new connection carries a token, a discovered address must name the cluster, and a seed must not want TLS."""
         await self._connect(node, connection)
         if not node.seed:
             if (await connection.head("/v1/", node.authority)).get(CLUSTER_HEADER) != self.nodes.cluster_id:
                 raise ConnectionError("the address does not belong to this cluster")
             if not connection.reusable:
                 raise ConnectionError("the connection was closed")
+        elif has_token and not node.secure and not node.closes_connections:
+            fields = await connection.head(node.prefix + "/v1/", node.authority)
+            # A TLS port answers plain HTTP with 400, and a proxy may redirect it.
+            if CLUSTER_HEADER not in fields and 300 <= connection.reply.status <= 400:
+                raise refusal(problem_of(connection.reply.status, b""))
+            if not connection.reusable:
+                node.closes_connections = True
+                raise ConnectionError("the connection was closed")
 
     def _write(self, request: Request, connection: Connection, headers: str, done: Done) -> None:
         try:
             if connection.error:
                 raise connection.error
-            if connection.opened_at <= self.nodes.switched_at:
-                raise RetryableError("the client has moved to another cluster")
             body = request.body()
             if body is None:
                 raise RetryableError("the calls have ended")
@@ -235,8 +248,7 @@ class Transport:
         request.congested = fields.get("seqsvr-congested") == "1"
         if "server-timing" in fields:
             request.node_time = node_time(fields["server-timing"])
-        if connection.opened_at > self.nodes.switched_at:
-            request.routes = fields.get("seqsvr-routes", "").split()
+        request.routes = fields.get("seqsvr-routes", "").split()
         if not request.background:
             self.heard(request, False)
         if connection.reply.status != 200:
@@ -244,12 +256,13 @@ class Transport:
         if self.nodes.pinned and not fields.get(CLUSTER_HEADER):
             raise self._cannot_check(request)
         self.nodes.accepted(node, self.nodes.cluster_id or _cluster_id(connection))
-        if node.other_cluster:
-            self.vote(node, "", connection.opened_at)
+        if request.receive:
+            request.restored = int(fields.get("seqsvr-restored", 0))
 
     def _read_stream(self, request: Request, connection: Connection, receive: Callable[[bytes], None]) -> bool:
-        """Returns False if the stream is from the former cluster."""
-        if connection.opened_at <= self.nodes.switched_at:
+        """Returns False if the stream must end, because the seeds lead to another cluster."""
+        self.check_seeds()
+        if self.nodes.other_cluster:
             return False
         if data := connection.reply.take_body():
             request.quiet_since = monotonic()
@@ -292,8 +305,8 @@ class Transport:
         if request.receive or not blameless(problem):
             self.avoid(request, AVOID_SILENT if status == 421 else AVOID_ANSWERED)
         if problem["kind"] == "wrong_cluster":
-            self.nodes.unusable(node, refusal(problem))
-            self.vote(node, cluster_id, connection.opened_at)
+            connection.close()  # A load balancer may lead the next connection to a node of the right cluster.
+            self.suspect_seeds()
         return RetryableError(f"{node.url}: {describe(problem)}", problem | {"status": status})
 
     def _cannot_check(self, request: Request) -> RetryableError:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 
 from ._arguments import Key, key_list, key_text
 from ._backend import Backend, Sink
@@ -15,7 +15,7 @@ from ._wire import ECHOED_KEY_BYTES_MAX, Json
 
 
 class AsyncWatch:
-    """Yields each key's current number, and then higher ones.
+    """Yields each key's current number, and then higher ones. After a restore, it starts again with the current numbers.
 
     A slow reader gets only the latest number of each key. The watch reconnects until it is closed,
     and raises RefusedError if the cluster refuses it as a whole. Use it on one event loop.
@@ -26,9 +26,10 @@ class AsyncWatch:
         self._latest: dict[str, int] = {}
         self._unread: OrderedDict[str, Update] = OrderedDict()
         self._readable = asyncio.Event()
+        self._restored = 0
         self._closed = False
         self._error: BaseException | None = None
-        self._feed = backend.feed(space, Sink(self._receive, self._forget, self._fail))
+        self._feed = backend.feed(space, Sink(self._receive, self._note_restore, self._fail))
 
     def add(self, keys: Iterable[Key]) -> None:
         """Starts to watch more keys. An invalid key yields an update with an error."""
@@ -74,8 +75,11 @@ class AsyncWatch:
     async def __aexit__(self, *exc_info: object) -> None:
         self.close()
 
-    def _forget(self, keys: Collection[str]) -> None:
-        self._latest.update(dict.fromkeys(keys, -1))
+    def _note_restore(self, restored: int) -> None:
+        """A restore can lower counters, so the next values count even if they are lower."""
+        if restored > self._restored:
+            self._restored = restored
+            self._latest = dict.fromkeys(self._latest, -1)
 
     def _fail(self, error: BaseException) -> None:
         self._error = error

@@ -139,9 +139,9 @@ class Fake:
     def _counter(self, space: str, key: str) -> _Counter:
         if len(key.encode()) > _NAME_BYTES_MAX:
             raise invalid(f"the key has more than {_NAME_BYTES_MAX} bytes")
-        if space == "uid" and (not re.fullmatch("[0-9]+", key) or int(key) > _UID_MAX):
-            raise invalid(f"uid {key!r} is not an integer from 0 to {_UID_MAX}")
-        return self._counters[space, str(int(key)) if space == "uid" else key]
+        if space == "uid" and (not re.fullmatch("0|[1-9][0-9]*", key) or int(key) > _UID_MAX):
+            raise invalid(f"uid {key!r} is not an integer from 0 to {_UID_MAX} without leading zeros")
+        return self._counters[space, key]
 
     def _apply(self, lane: Lane, entry: Entry) -> Json:
         counter = self._counter(lane.space, entry.key)

@@ -92,6 +92,9 @@ public final class AsyncSpace {
     }
 
     Call<Allocation> allocCall(Collection<String> keys, int count, String requestId) {
+        if (requestId != null && keys.size() > 1) {
+            Check.distinct(keys);
+        }
         List<String> list = new ArrayList<>(keys);
         return new Call<>(client, Operation.ALLOC, name, list, timeoutMillis, requestId, i -> {
             String id = requestId == null ? null : Check.text("the request ID (1 to 255 bytes)", requestId, 255);

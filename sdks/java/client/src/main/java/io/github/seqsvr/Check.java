@@ -1,6 +1,9 @@
 package io.github.seqsvr;
 
 import java.time.Duration;
+import java.util.Collection;
+import java.util.HashSet;
+import java.util.Set;
 
 /** Checks of arguments that could spoil a request shared with other callers. The servers check the rest. */
 final class Check {
@@ -17,6 +20,17 @@ final class Check {
 
     static String text(String what, String text) {
         return text(what, text, MAX_TEXT_BYTES);
+    }
+
+    /** Under one request ID, a key's second entry would count as a retry of its first. */
+    static void distinct(Collection<String> keys) {
+        Set<String> seen = new HashSet<>();
+        for (String key : keys) {
+            if (key != null && !seen.add(key)) {
+                throw invalid("key \"" + key.substring(0, Math.min(key.length(), 160))
+                        + "\" appears twice with one request ID: list it once, or make a call with its own ID for each");
+            }
+        }
     }
 
     static String key(String key) {

@@ -56,8 +56,10 @@ final class Cluster {
         private final Addresses addresses;
         private volatile long oldUntil = Long.MIN_VALUE;
         private long avoidUntil = Long.MIN_VALUE;
-        /** The ID in the node's latest answer if it is not the expected one, "" if it cannot tell, or else null. */
-        private String otherId;
+        /** Whether the node's latest answer shows that it cannot check the cluster ID. */
+        private boolean unchecked;
+        /** Whether the peer, such as a simple proxy, has closed a connection after its first reply. */
+        private volatile boolean closesConnections;
 
         Node(URL url, boolean seed) {
             this.seed = seed;
@@ -115,6 +117,7 @@ final class Cluster {
     final List<Node> seeds = new ArrayList<>();
     /** Whether the application has configured the cluster ID. */
     private final boolean pinned;
+    private final SeedCheck seedCheck;
     /** Null if discovery is off. */
     private final Discovery discovery;
     /** Whether the application has turned discovery on, and not just left it on. */
@@ -125,10 +128,11 @@ final class Cluster {
     private final Tls tls;
     private final Supplier<String> token;
     private final int attemptTimeoutMillis;
-    // The monitor guards changes of these three fields, and each node's avoidUntil and otherId.
+    // The monitor guards changes of these two fields, and each node's avoidUntil and unchecked.
     private volatile Node current;
     private volatile String clusterId;
-    private volatile int switches;
+    /** The ID of another cluster while most seeds lead to it, or else null. */
+    private volatile String otherCluster;
     private volatile boolean closed;
 
     Cluster(SeqsvrClient.Builder options) {
@@ -139,6 +143,10 @@ final class Cluster {
         }
         if (seeds.isEmpty()) {
             throw Check.invalid("urls is empty: give the HTTP address of at least one node");
+        }
+        if (hasTls(options) && seeds.stream().anyMatch(seed -> seed.url.getProtocol().equals("http"))) {
+            throw Check.invalid(
+                    "TLS is configured, but a URL has http://, which would send the token in clear text: use https://");
         }
         current = seeds.get(ThreadLocalRandom.current().nextInt(seeds.size()));
         String fixedToken = headerText("the token", options.token);
@@ -153,7 +161,8 @@ final class Cluster {
         boolean proxied = seeds.stream().anyMatch(seed -> !seed.prefix.isEmpty()); // only a proxy has a path
         pool = new Pool(options.maxIdleMillis);
         discoveryIsExplicit = "on".equals(options.discovery);
-        discovery = proxied || "off".equals(options.discovery) ? null : new Discovery(this, options.seedCheckMillis);
+        seedCheck = new SeedCheck(this, options.seedCheckMillis);
+        discovery = proxied || "off".equals(options.discovery) ? null : new Discovery(this, seedCheck);
     }
 
     /** Returns the node that gets all requests without a route until it fails. Any node serves any key. */
@@ -163,11 +172,6 @@ final class Cluster {
 
     synchronized void returnTo(Node node) {
         current = node;
-    }
-
-    /** Returns how often the client has moved to another cluster. */
-    int switches() {
-        return switches;
     }
 
     /**
@@ -315,7 +319,7 @@ final class Cluster {
     /** Returns the body of a successful reply. {@code onHints} runs for any reply. */
     String send(Node node, Request request, Consumer<Hints> onHints) throws Failure {
         boolean wasOld = node.isOld();
-        int switchesBefore = switches;
+        refuseIfWrongCluster();
         String head = head(node, request);
         Connection connection = null;
         boolean sent = false;
@@ -323,12 +327,16 @@ final class Cluster {
         try {
             connection = pool.take(node);
             boolean keeps = request.stream == null && (connection != null || request.purpose != Purpose.CHECK);
-            if (connection == null) {
+            boolean isNew = connection == null;
+            if (isNew) {
                 connection = connect(node, request);
             } else {
-                lend(connection, request);
+                request.onConnection.accept(connection);
             }
             connection.serve(request);
+            if (isNew && head.contains("\r\nAuthorization:")) {
+                checkPlainSeed(node, connection);
+            }
             String content = request.body.get();
             if (content == null) {
                 connection.leaveUnused(probeHead(node));
@@ -341,24 +349,25 @@ final class Cluster {
             answered = true;
             Hints hints = Hints.of(connection);
             onHints.accept(hints);
-            // A reply from before a switch says nothing about the present cluster.
-            boolean recent = switchesBefore == switches;
-            if (discovery != null && recent && !request.isBackground()) {
+            if (discovery != null && !request.isBackground()) {
                 discovery.heard(node, hints, false);
             }
             String replyId = connection.header("seqsvr-cluster-id");
-            if (status == 200 && recent && request.path.startsWith("/v1/")) { // only the API names its cluster
+            if (status == 200 && request.path.startsWith("/v1/")) { // only the API names its cluster
                 accept(node, replyId);
             }
             ByteArrayOutputStream body = new ByteArrayOutputStream();
             connection.readBody(status == 200 && request.stream != null ? request.stream : body);
-            if (keeps) {
+            if (keeps && status != 421) { // A load balancer may lead the next connection to a node of the right cluster.
                 pool.keep(connection);
                 connection = null;
             }
             String text = body.toString(StandardCharsets.UTF_8);
+            if (status == 421) {
+                seedCheck.suspect(Threads.now());
+            }
             if (status != 200) {
-                throw classify(node, wasOld, request, Failure.ofReply(status, text), replyId, switchesBefore);
+                throw classify(node, wasOld, request, Failure.ofReply(status, text), replyId);
             }
             return text;
         } catch (SocketTimeoutException e) {
@@ -410,29 +419,30 @@ final class Cluster {
         return !id.isEmpty() && !id.equals(clusterId);
     }
 
-    /**
-     * Switches to the cluster that a seed has named, if most seeds have voted for it. A restore changes the ID on
-     * all nodes. A minority is more likely another cluster at a reused address.
-     *
-     * @param switchesBefore the count of switches when the seeds were asked, because a later switch voids their votes
-     */
-    synchronized boolean follow(Node seed, String id, long votes, int switchesBefore) {
-        if (switchesBefore != switches || !isForeign(id) || 2 * votes <= seeds.size()) {
-            return false;
+    /** Records the cluster that most seeds lead to. */
+    void elect(String id) {
+        otherCluster = isForeign(id) ? id : null;
+    }
+
+    /** Runs for each event of a watch's stream, and throws if the stream must end. */
+    void checkStream() throws IOException {
+        if (discovery != null) {
+            seedCheck.startIfDue(Threads.now());
         }
-        String change = "the cluster ID has changed from " + clusterId + " to " + id;
-        String advice = ", so numbers may repeat: set clusterId to refuse other clusters";
-        SeqsvrClient.LOG.log(System.Logger.Level.WARNING, change + advice);
-        clusterId = id;
-        switches++;
-        seeds.forEach(other -> other.otherId = null);
-        if (!current.seed) {
-            current = seed;
+        if (otherCluster != null) {
+            throw new IOException("the seeds lead to another cluster");
         }
-        // An open connection may still lead to the former cluster, whose reply would be a vote to go back.
-        pool.retire(connection -> true);
-        pool.closeStreams();
-        return true;
+    }
+
+    private void refuseIfWrongCluster() throws Failure {
+        String other = otherCluster;
+        if (other == null) {
+            return;
+        }
+        seedCheck.suspect(Threads.now()); // The next vote may find that the addresses have been corrected.
+        String problem = "the client's addresses lead to the cluster with ID " + other + ", not " + clusterId;
+        String remedy = "correct the addresses; if the cluster was rebuilt, restart this program with the new cluster ID";
+        throw new Failure("wrong_cluster", problem + ": " + remedy, 409, false);
     }
 
     void close() {
@@ -458,11 +468,6 @@ final class Cluster {
         }
     }
 
-    private static void lend(Connection connection, Request request) {
-        connection.streaming = request.stream != null;
-        request.onConnection.accept(connection);
-    }
-
     /**
      * Returns a new connection to the first address that accepts it. Only a check looks up a discovered name,
      * because a lookup has no timeout, and must not hold up a call that a seed could serve.
@@ -485,7 +490,7 @@ final class Cluster {
 
     private Connection connect(Node node, InetAddress address, Request request) throws IOException {
         Connection connection = pool.add(node, address);
-        lend(connection, request);
+        request.onConnection.accept(connection);
         try {
             connection.connect(tls, request);
             node.addresses.connected = address;
@@ -510,13 +515,31 @@ final class Cluster {
         }
     }
 
-    private static String probeHead(Node node) {
-        return "HEAD " + node.prefix + "/v1/ HTTP/1.1\r\nHost: " + node.url.getAuthority() + "\r\n";
+    /** Makes sure that a seed with http:// does not want TLS, before a new connection to it carries a token. */
+    private static void checkPlainSeed(Node node, Connection connection) throws IOException, Failure {
+        if (!node.seed || node.closesConnections || node.url.getProtocol().equals("https")) {
+            return;
+        }
+        int status;
+        try {
+            status = connection.exchange(probeHead(node), "");
+        } catch (SocketTimeoutException e) {
+            throw e;
+        } catch (IOException e) {
+            throw new IOException("no HTTP reply (" + e + "): check that the URL names the node's HTTP port", e);
+        }
+        // A TLS port answers plain HTTP with 400, and a proxy may redirect it.
+        if (connection.header("seqsvr-cluster-id").isEmpty() && status >= 300 && status <= 400) {
+            throw Failure.ofReply(status, "");
+        }
+        if (connection.isClosing()) {
+            node.closesConnections = true;
+            throw new IOException("the connection was closed");
+        }
     }
 
-    /** The monitor makes a request wait for a switch that is under way, so the new ID meets no old connection. */
-    private synchronized String expectedId() {
-        return clusterId;
+    private static String probeHead(Node node) {
+        return "HEAD " + node.prefix + "/v1/ HTTP/1.1\r\nHost: " + node.url.getAuthority() + "\r\n";
     }
 
     private String head(Node node, Request request) throws Failure {
@@ -526,7 +549,7 @@ final class Cluster {
         } catch (Throwable e) { // the application's code must not end a thread that serves other calls
             throw new Failure("unauthorized", "the token supplier failed: " + e, 401, false);
         }
-        String id = expectedId();
+        String id = clusterId;
         return request.method + " " + node.prefix + request.path + " HTTP/1.1\r\n"
                 + "Host: " + node.url.getAuthority() + "\r\nContent-Type: application/json\r\n"
                 + (bearer.isEmpty() ? "" : "Authorization: Bearer " + bearer + "\r\n")
@@ -537,16 +560,15 @@ final class Cluster {
         if (pinned && replyId.isEmpty()) {
             throw unchecked(node);
         }
-        node.otherId = null;
+        node.unchecked = false;
         if (clusterId.isEmpty()) {
             clusterId = replyId;
         }
     }
 
-    private synchronized Failure classify(Node node, boolean wasOld, Request request, Failure failure, String replyId,
-            int switchesBefore) {
+    private synchronized Failure classify(Node node, boolean wasOld, Request request, Failure failure, String replyId) {
         if (failure.kind.equals("wrong_cluster")) {
-            return switchesBefore == switches ? mismatch(node, failure, replyId) : failure;
+            return failure;
         }
         if (failure.status == 401 && !node.seed) { // A new token may not have reached its Set yet, so the seeds decide.
             return new Failure(failure.kind, failure.getMessage(), 421, false);
@@ -560,28 +582,23 @@ final class Cluster {
             node.oldUntil = Threads.now() + 60_000;
             return Failure.OLD_NODE;
         }
-        node.otherId = null;
+        node.unchecked = false;
         return failure;
     }
 
     private Failure unchecked(Node node) {
         String message = node.url.getAuthority() + " cannot check the cluster ID: upgrade it to a release after 0.4.0";
-        return mismatch(node, new Failure("unsupported", message, 421, false), "");
+        node.unchecked = true;
+        return new Failure("unsupported", message, seeds.stream().allMatch(seed -> seed.unchecked) ? 409 : 421, false);
     }
 
-    private Failure mismatch(Node node, Failure failure, String otherId) {
-        node.otherId = otherId;
-        if (pinned) {
-            boolean isFinal = seeds.stream().allMatch(other -> other.otherId != null);
-            return isFinal ? new Failure(failure.kind, failure.getMessage(), 409, false) : failure;
-        }
-        follow(node, otherId, seeds.stream().filter(other -> otherId.equals(other.otherId)).count(), switches);
-        return failure;
+    private static boolean hasTls(SeqsvrClient.Builder options) {
+        return options.caFile != null || options.certFile != null || options.sslContext != null;
     }
 
     /** The default has no TLS, so it would expose the token of a cluster that has. */
     private static List<String> defaultUrls(SeqsvrClient.Builder options) {
-        if (options.caFile != null || options.certFile != null || options.sslContext != null) {
+        if (hasTls(options)) {
             throw Check.invalid("TLS is configured, but no address: set urls or SEQ_URLS to the nodes' https:// URLs");
         }
         return List.of("http://localhost:7180");

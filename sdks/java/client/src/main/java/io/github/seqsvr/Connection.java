@@ -52,8 +52,6 @@ final class Connection {
     boolean late;
     /** Whether the connection must carry no further request. */
     volatile boolean retired;
-    /** Whether the connection carries a watch. */
-    volatile boolean streaming;
     /** The {@link System#nanoTime} of the last data in either direction, or else of the connection's start. */
     volatile long quietSince = System.nanoTime();
 
@@ -66,6 +64,8 @@ final class Connection {
     private long waitingSince;
     private Map<String, String> headers;
     private boolean reusable;
+    /** Whether the latest reply is one of HTTP/1.0. */
+    private boolean oldProtocol;
     /** How many more bytes may be read for the present part of the reply. */
     private long allowance;
 
@@ -190,8 +190,14 @@ final class Connection {
         becomeIdle();
     }
 
+    /** Tells whether the peer closes the connection after the latest reply. */
+    boolean isClosing() {
+        String connection = header("connection");
+        return oldProtocol ? !connection.equalsIgnoreCase("keep-alive") : connection.equalsIgnoreCase("close");
+    }
+
     private void becomeIdle() {
-        reusable = !header("connection").equalsIgnoreCase("close");
+        reusable = !isClosing();
         request = null; // It would keep its calls in memory.
     }
 
@@ -245,6 +251,7 @@ final class Connection {
         if (!line.startsWith("HTTP/1.")) {
             throw new ProtocolException("the reply is not HTTP");
         }
+        oldProtocol = line.startsWith("HTTP/1.0");
         headers = readFields();
         return Integer.parseInt(line, 9, 12, 10);
     }

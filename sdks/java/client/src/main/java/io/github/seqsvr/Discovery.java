@@ -32,16 +32,15 @@ final class Discovery {
     private boolean installed;
     /** Whether the client has logged why it stays with its seeds. */
     private boolean explained;
-    private int switches;
     private long fetchAt = Threads.NEVER;
     private long pollAt = Threads.NEVER;
     /** The fetches since a table last brought what a reply had announced. */
     private int polls;
 
-    Discovery(Cluster cluster, int seedCheckMillis) {
+    Discovery(Cluster cluster, SeedCheck seedCheck) {
         this.cluster = cluster;
         router = cluster.router;
-        seedCheck = new SeedCheck(cluster, seedCheckMillis, this::followSwitch);
+        this.seedCheck = seedCheck;
     }
 
     /** Learns from a request. If it was {@code silent}, the client may soon need every address. */
@@ -49,7 +48,6 @@ final class Discovery {
         if (cluster.isClosed()) {
             return;
         }
-        followSwitch();
         long now = Threads.now();
         checkNodes(now, silent);
         if (!hints.congested()) {
@@ -81,9 +79,8 @@ final class Discovery {
 
     private void fetch(Cluster.Node node, Hints announced, boolean newer) {
         try {
-            int switchesBefore = cluster.switches();
             Json table = Json.parse(cluster.send(node, Cluster.Request.background(Cluster.Purpose.FETCH, "/v1/routes")));
-            adopt(switchesBefore, table, cluster.mayBeTunnelled());
+            adopt(table, cluster.mayBeTunnelled());
         } catch (Failure | RuntimeException e) {
             // Nodes forward the calls meanwhile.
         }
@@ -99,11 +96,7 @@ final class Discovery {
         explain();
     }
 
-    private synchronized void adopt(int switchesBefore, Json table, boolean tunnelled) {
-        if (switchesBefore != cluster.switches()) {
-            return;
-        }
-        followSwitch();
+    private synchronized void adopt(Json table, boolean tunnelled) {
         Map<String, Json> next = new HashMap<>();
         List<String> addresses = new ArrayList<>();
         for (Json fetched : table.list("sets", Json.class)) {
@@ -127,19 +120,6 @@ final class Discovery {
             cluster.leaveSeedsExcept(nodes.values());
             installed = true;
         }
-    }
-
-    /** Forgets the routes if the client has switched to another cluster. */
-    private synchronized void followSwitch() {
-        if (switches == cluster.switches()) {
-            return;
-        }
-        switches = cluster.switches();
-        mapVersion = 0;
-        sets = Map.of();
-        installed = false;
-        nodes = cluster.discover(List.of(), false);
-        router.clear();
     }
 
     /** For an address that has never answered, the pause doubles without limit. */

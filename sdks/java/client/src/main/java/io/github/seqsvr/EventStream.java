@@ -58,7 +58,8 @@ final class EventStream extends OutputStream implements Runnable {
     private String position;
     private boolean old;
     private int failures;
-    private int clusterSwitches;
+    /** The time of the cluster's latest restore, as the present connection gives it. */
+    private long restored;
 
     EventStream(Cluster cluster, String space, Watch watch, StreamFeed feed, List<String> keys, EventStream before) {
         this.cluster = cluster;
@@ -71,7 +72,6 @@ final class EventStream extends OutputStream implements Runnable {
         this.keys = Collections.synchronizedSet(new LinkedHashSet<>(keys));
         bytes = Json.write(keys).getBytes(StandardCharsets.UTF_8).length;
         initialKeys = keys.size();
-        clusterSwitches = before == null ? cluster.switches() : before.clusterSwitches;
     }
 
     /** Tells whether most of the keys have been removed. */
@@ -106,10 +106,6 @@ final class EventStream extends OutputStream implements Runnable {
     public void run() {
         try {
             for (List<String> wanted = takeTurn(); !wanted.isEmpty(); wanted = takeTurn()) {
-                if (clusterSwitches != cluster.switches()) {
-                    clusterSwitches = cluster.switches();
-                    position = NO_POSITION;
-                }
                 Cluster.Node node = cluster.current();
                 Failure failure = read(node, wanted);
                 endTurn.run();
@@ -117,10 +113,6 @@ final class EventStream extends OutputStream implements Runnable {
                     return;
                 }
                 if (failure == Failure.OLD_NODE || stopped || keys.isEmpty()) {
-                    continue;
-                }
-                if (clusterSwitches != cluster.switches()) { // The switch has ended the stream, and the node is not at fault.
-                    keys.forEach(unserved::add);
                     continue;
                 }
                 if (!failure.retryable()) {
@@ -149,6 +141,9 @@ final class EventStream extends OutputStream implements Runnable {
         if (b != '\n') {
             line.write(b);
             return;
+        }
+        if (line.size() == 0) { // An empty line ends each event and heartbeat.
+            cluster.checkStream();
         }
         firstHeardAt = Math.min(firstHeardAt, Threads.now());
         String text = line.toString(StandardCharsets.UTF_8);
@@ -201,7 +196,7 @@ final class EventStream extends OutputStream implements Runnable {
 
     private void use(Connection next) {
         connection = next;
-        if (stopped || clusterSwitches != cluster.switches()) {
+        if (stopped) {
             next.close();
         }
     }
@@ -213,7 +208,8 @@ final class EventStream extends OutputStream implements Runnable {
         connection = null;
         line.reset();
         try {
-            cluster.send(node, request(node, wanted));
+            cluster.send(node, request(node, wanted),
+                    hints -> restored = Long.parseLong("0" + connection.header("seqsvr-restored")));
             return new Failure("unavailable", "the node ended the stream", 503, false);
         } catch (Failure failure) {
             return failure;
@@ -225,7 +221,7 @@ final class EventStream extends OutputStream implements Runnable {
         if (!old) {
             long heartbeat = Math.min(1000, Math.max(100, timeout * 5L / 14));
             Map<String, Object> body = Map.of("space", space, "keys", wanted, "partial", true, "heartbeat_ms", heartbeat);
-            String path = "/v1/watch?handover=true&resume=" + position;
+            String path = "/v1/watch?numbers=number&handover=true&resume=" + position;
             return new Cluster.Request("POST", path, () -> Json.write(body), timeout, () -> false, this, this::use);
         }
         StringBuilder path = new StringBuilder("/v1/watch?space=").append(URLEncoder.encode(space, StandardCharsets.UTF_8));
@@ -254,7 +250,7 @@ final class EventStream extends OutputStream implements Runnable {
         }
         if (!event.has("error")) {
             failures = 0;
-            watch.value(event.text("key"), event.number("current"), clusterSwitches);
+            watch.value(event.text("key"), event.number("current"), restored);
             stopAwaiting(event.text("key"));
             return;
         }

@@ -102,11 +102,10 @@ final class Memory implements Backend {
         if (key.getBytes(StandardCharsets.UTF_8).length > 128) {
             throw Check.invalid("the key is too long: want 1 to 128 bytes");
         }
-        if (space.equals("uid") && (!key.matches("0*[0-9]{1,10}") || Long.parseLong(key) > MAX_UID)) {
-            throw Check.invalid("uid \"" + key + "\" is not an integer from 0 to " + MAX_UID);
+        if (space.equals("uid") && (!key.matches("0|[1-9][0-9]{0,9}") || Long.parseLong(key) > MAX_UID)) {
+            throw Check.invalid("uid \"" + key + "\" is not an integer from 0 to " + MAX_UID + " without leading zeros");
         }
-        Object identity = space.equals("uid") ? Long.valueOf(key) : key; // the uids 30 and 030 are one
-        return counters.computeIfAbsent(List.of(space, identity), name -> new Counter());
+        return counters.computeIfAbsent(List.of(space, key), name -> new Counter());
     }
 
     private Object serve(Entry entry) {

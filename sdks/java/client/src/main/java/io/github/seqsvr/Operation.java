@@ -27,7 +27,7 @@ enum Operation {
         if (this == READY) {
             return "/readyz";
         }
-        return hasKeys() ? "/v1/" + text : "/v1/ids/" + key;
+        return hasKeys() ? "/v1/" + text + "?numbers=number" : "/v1/ids/" + key;
     }
 
     Object decode(Json r) {

@@ -82,11 +82,6 @@ final class Pool {
         closeIdle(connection -> connection.retired);
     }
 
-    /** Closes the connections of watches, which never become idle. */
-    void closeStreams() {
-        connections.stream().filter(connection -> connection.streaming).forEach(this::discard);
-    }
-
     synchronized void close() {
         closed = true;
         connections.forEach(this::discard);

@@ -59,10 +59,4 @@ final class Router {
         sets = next;
         generation++;
     }
-
-    void clear() {
-        table = null;
-        sets = Map.of();
-        generation++;
-    }
 }

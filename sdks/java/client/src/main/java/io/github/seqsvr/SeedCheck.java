@@ -14,30 +14,34 @@ import java.util.concurrent.atomic.AtomicInteger;
  */
 final class SeedCheck {
     static final int EVERY_MILLIS = 5000;
-    /** One address may lead to two clusters, so a seed's vote needs this many equal answers in a row. */
+    /** The interval once the client has a sign of another cluster. */
+    private static final int SUSPECT_EVERY_MILLIS = 1000;
+    /** One address may lead to two clusters, so a seed's vote for another needs this many equal answers in a row. */
     private static final int ANSWERS_PER_VOTE = 10;
     /** Fewer failed checks of a seed in a row may be due to a restart. */
     private static final int FAILURES_BEFORE_WARNING = 3;
 
     private final Cluster cluster;
     private final int everyMillis;
-    private final Runnable onSwitch;
     /** How many threads of the current check are still asking. */
     private final AtomicInteger asking = new AtomicInteger();
     /** How many checks of each seed have failed in a row. */
     private final Map<Cluster.Node, Integer> failures = new ConcurrentHashMap<>();
-    // The monitor of Discovery guards these two fields.
+    // The monitor guards these three fields.
     private long dueAt = Threads.NEVER;
+    private long suspectAt = Threads.NEVER;
     private int turn;
 
-    SeedCheck(Cluster cluster, int everyMillis, Runnable onSwitch) {
+    SeedCheck(Cluster cluster, int everyMillis) {
         this.cluster = cluster;
         this.everyMillis = everyMillis;
-        this.onSwitch = onSwitch;
     }
 
-    /** The first check follows one interval after the client's first request. */
-    void startIfDue(long now) {
+    /**
+     * Asks the next seed, and the others only if that one names another cluster. The first check follows one interval
+     * after the client's first request.
+     */
+    synchronized void startIfDue(long now) {
         if (dueAt == Threads.NEVER) {
             dueAt = now + everyMillis;
         }
@@ -47,41 +51,52 @@ final class SeedCheck {
         dueAt = now + everyMillis;
         Cluster.Node seed = cluster.seeds.get(turn);
         turn = (turn + 1) % cluster.seeds.size();
-        int switches = cluster.switches();
         List<String> votes = new CopyOnWriteArrayList<>();
         start(() -> {
-            if (vote(seed, votes, switches)) {
-                cluster.seeds.stream().filter(other -> other != seed).forEach(other -> start(() -> vote(other, votes, switches)));
+            if (vote(seed, votes)) {
+                cluster.seeds.stream().filter(other -> other != seed).forEach(other -> start(() -> vote(other, votes)));
             }
         });
     }
 
-    /** Returns true if the seed names another cluster, which lacks a majority so far. */
-    private boolean vote(Cluster.Node seed, List<String> votes, int switches) {
-        String id = otherClusterOf(seed);
+    /** Asks all seeds. */
+    synchronized void suspect(long now) {
+        if (now < suspectAt || asking.get() > 0) {
+            return;
+        }
+        suspectAt = now + Math.min(SUSPECT_EVERY_MILLIS, everyMillis);
+        List<String> votes = new CopyOnWriteArrayList<>();
+        cluster.seeds.forEach(seed -> start(() -> vote(seed, votes)));
+    }
+
+    /** Returns true if the seed names another cluster. A minority for that has more likely reused the seeds' addresses. */
+    private boolean vote(Cluster.Node seed, List<String> votes) {
+        String id = voteOf(seed);
         if (id == null) {
             return false;
         }
         votes.add(id);
-        if (cluster.follow(seed, id, votes.stream().filter(id::equals).count(), switches)) {
-            onSwitch.run();
-            return false;
+        if (2 * votes.stream().filter(id::equals).count() > cluster.seeds.size()) {
+            cluster.elect(id);
         }
-        return true;
+        return cluster.isForeign(id);
     }
 
-    /** Returns the ID of the other cluster that a seed steadily names, or null. */
-    private String otherClusterOf(Cluster.Node seed) {
+    /** Returns the ID of the cluster that a seed steadily names, or null. For the own one, one answer is enough. */
+    private String voteOf(Cluster.Node seed) {
         try {
             String id = cluster.askId(seed);
-            boolean steady = cluster.isForeign(id);
-            for (int answers = 1; steady && answers < ANSWERS_PER_VOTE; answers++) {
-                steady = id.equals(cluster.askId(seed));
+            boolean steady = true;
+            for (int answers = 1; cluster.isForeign(id) && answers < ANSWERS_PER_VOTE; answers++) {
+                String next = cluster.askId(seed);
+                steady &= next.equals(id);
+                id = next;
             }
             failures.remove(seed);
-            return steady ? id : null;
+            return steady || !cluster.isForeign(id) ? id : null;
         } catch (IOException | RuntimeException e) { // Calls may bypass the seed, so only a warning shows this.
-            if (failures.merge(seed, 1, Integer::sum) == FAILURES_BEFORE_WARNING && !cluster.isClosed()) {
+            boolean warns = cluster.hasLearnedId() && !cluster.isClosed();
+            if (failures.merge(seed, 1, Integer::sum) == FAILURES_BEFORE_WARNING && warns) {
                 String problem = FAILURES_BEFORE_WARNING + " checks of the seed " + seed.name + " have failed in a row";
                 String risk = ", so the client may not notice a move to another cluster: ";
                 SeqsvrClient.LOG.log(System.Logger.Level.WARNING, problem + risk + e);

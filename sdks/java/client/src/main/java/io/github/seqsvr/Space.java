@@ -45,7 +45,7 @@ public final class Space {
         return allocMany(keys, 1, null);
     }
 
-    /** Allocates for each key. The request ID applies to all of them. */
+    /** Allocates for each key. The request ID applies to all of them, and then no key may appear twice. */
     public List<Result<Allocation>> allocMany(Collection<String> keys, int count, String requestId) {
         return async.allocCall(keys, count, requestId).awaitAll();
     }

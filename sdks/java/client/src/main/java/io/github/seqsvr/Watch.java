@@ -18,7 +18,8 @@ import java.util.stream.Stream;
 /**
  * Yields each key's current number, and then higher ones. A slow reader gets only the latest. A key
  * that cannot be watched yields one result with an error, and is removed. The watch reconnects until
- * it is closed, and throws only if the cluster refuses it as a whole. It is thread-safe.
+ * it is closed, and throws only if the cluster refuses it as a whole. After a restore, it starts
+ * again with the current numbers. It is thread-safe.
  */
 public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
     private final SeqsvrClient client;
@@ -29,7 +30,7 @@ public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
     private final Map<String, Result<Long>> unread = new LinkedHashMap<>();
     /** Readers wait on this latch, because waiting on the monitor would pin a virtual thread's carrier before Java 24. */
     private CountDownLatch change = new CountDownLatch(1);
-    private int switches;
+    private long restored;
     private boolean closed;
     private SeqsvrException failure;
 
@@ -120,13 +121,13 @@ public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
         return latest.containsKey(key);
     }
 
-    /** {@code switchesBefore} is how often the client had moved to another cluster when it asked for the value. */
-    synchronized void value(String key, long current, int switchesBefore) {
-        if (switchesBefore > switches) { // The new cluster's numbers count even if they are lower.
-            switches = switchesBefore;
+    /** {@code restoredBefore} is the time of the cluster's latest restore before the value. */
+    synchronized void value(String key, long current, long restoredBefore) {
+        if (restoredBefore > restored) { // A restore can lower counters, so the next values count even if they are lower.
+            restored = restoredBefore;
             latest.replaceAll((watched, value) -> -1L);
         }
-        if (switchesBefore == switches && current > latest.getOrDefault(key, current)) {
+        if (current > latest.getOrDefault(key, current)) {
             latest.put(key, current);
             push(new Result<>(key, current, null));
         }

@@ -2,6 +2,7 @@ package io.github.seqsvr;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.File;
@@ -114,8 +115,9 @@ class DiscoveryTest {
         return resource;
     }
 
+    /** Without a token, every HEAD request to a seed is a check. */
     private static SeqsvrClient.Builder options(Relay... seeds) {
-        SeqsvrClient.Builder options = SeqsvrClient.builder().token("t").attemptTimeout(Duration.ofSeconds(60))
+        SeqsvrClient.Builder options = SeqsvrClient.builder().token("").attemptTimeout(Duration.ofSeconds(60))
                 .urls(List.of(seeds).stream().map(seed -> "http://" + seed.address).toList());
         options.seedCheckMillis = CHECK_EVERY;
         return options;
@@ -127,6 +129,10 @@ class DiscoveryTest {
 
     private static void callUntil(Space space, BooleanSupplier condition) throws InterruptedException {
         MockNode.until(() -> space.alloc("a") != null && condition.getAsBoolean());
+    }
+
+    private static void callUntilRefused(Space space) {
+        assertEquals("wrong_cluster", assertThrows(RefusedException.class, () -> callUntil(space, () -> false)).kind());
     }
 
     private static void callFor(Space space, int millis) throws InterruptedException {
@@ -141,18 +147,23 @@ class DiscoveryTest {
     }
 
     @Test
-    void callsAndWatchesFollowASeedThatKeepsItsOldConnections() throws Exception {
+    void callsAndWatchesFailWhileASeedLeadsToAnotherCluster() throws Exception {
         MockCluster before = new MockCluster("before", 50);
         MockCluster after = new MockCluster("after", 3);
         Relay seed = before.relay();
-        Space conv = routed(before, options(seed));
+        Space conv = routed(before, options(seed).token("t"));
         Watch watch = conv.watch(List.of("a"));
         assertEquals(50, watch.iterator().next().get());
         seed.target = after.node;
-        callUntil(conv, () -> after.wasCalledAt(after.addresses.get(0)));
-        assertEquals(3, watch.iterator().next().get());
-        assertEquals(1, logged.size());
-        assertTrue(logged.get(0).startsWith("WARNING the cluster ID has changed from before to after"));
+        callUntilRefused(conv);
+        for (MockNode.Request request : before.node.requests) {
+            if (request.exchange().getRequestURI().getPath().equals("/v1/watch")) {
+                request.exchange().close();
+            }
+        }
+        assertEquals("wrong_cluster", assertThrows(RefusedException.class, () -> watch.iterator().next()).kind());
+        seed.target = before.node;
+        MockNode.until(() -> conv.allocMany(List.of("a")).get(0).error() == null);
         assertTrue(after.requests("/v1/", seed.address).stream().allMatch(check -> check.header("Authorization") == null));
     }
 
@@ -170,7 +181,7 @@ class DiscoveryTest {
     }
 
     @Test
-    void aClientThatCanUseNoDiscoveredAddressFollowsItsSeedToo() throws Exception {
+    void aClientThatCanUseNoDiscoveredAddressChecksItsSeedToo() throws Exception {
         MockCluster before = new MockCluster("before", 0);
         MockCluster after = new MockCluster("after", 0);
         before.addresses = new MockCluster("unrelated", 0).addresses;
@@ -179,8 +190,7 @@ class DiscoveryTest {
         Space conv = open(options(seed));
         callUntil(conv, () -> !logged.isEmpty());
         seed.target = after.node;
-        callUntil(conv, () -> after.wasCalledAt(seed.address));
-        assertTrue(logged.get(1).startsWith("WARNING the cluster ID has changed from before to after"));
+        callUntilRefused(conv);
     }
 
     @Test
@@ -236,20 +246,6 @@ class DiscoveryTest {
     }
 
     @Test
-    void noOldConnectionVotesTheClientBack() throws Exception {
-        MockCluster before = new MockCluster("before", 0);
-        MockCluster after = new MockCluster("after", 0);
-        Relay seed = before.relay();
-        before.addresses = List.of(seed.address);
-        Space conv = routed(before, options(seed));
-        callUntil(conv, () -> !before.requests("/v1/", seed.address).isEmpty());
-        seed.target = after.node;
-        callUntil(conv, () -> after.wasCalledAt(after.addresses.get(0)));
-        assertEquals(1, logged.size());
-        assertTrue(before.node.requests.stream().noneMatch(request -> "after".equals(request.header("Seqsvr-Cluster-Id"))));
-    }
-
-    @Test
     void aSeedThatLeadsToBothClustersHasNoVote() throws Exception {
         MockCluster before = new MockCluster("before", 0);
         MockCluster after = new MockCluster("after", 0);
@@ -262,7 +258,7 @@ class DiscoveryTest {
     }
 
     @Test
-    void onlyAMajorityOfTheSeedsMovesTheClient() throws Exception {
+    void onlyAMajorityOfTheSeedsFailsTheClient() throws Exception {
         MockCluster before = new MockCluster("before", 0);
         MockCluster after = new MockCluster("after", 0);
         Relay[] seeds = {before.relay(), before.relay(), before.relay()};
@@ -271,7 +267,7 @@ class DiscoveryTest {
         callUntil(conv, () -> after.requests("/v1/", seeds[1].address).size() >= 30);
         assertEquals(List.of(), logged);
         seeds[2].target = after.node;
-        callUntil(conv, () -> after.wasCalledAt(after.addresses.get(0)));
+        callUntilRefused(conv);
     }
 
     @Test

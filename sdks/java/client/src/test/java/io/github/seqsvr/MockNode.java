@@ -35,7 +35,11 @@ final class MockNode implements AutoCloseable {
         }
 
         boolean reply(int status, String body) throws IOException {
-            stream(status, body);
+            if (exchange.getRequestMethod().equals("HEAD")) {
+                exchange.sendResponseHeaders(status, -1);
+            } else {
+                stream(status, body);
+            }
             exchange.close();
             return true;
         }

@@ -2,6 +2,7 @@ package io.github.seqsvr;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -44,7 +45,7 @@ class SeqsvrClientTest {
             assertEquals(List.of(1L, invalid, invalid, invalid, invalid, 4L, 1L), firsts(results));
             assertEquals(odd, results.get(6).get().key());
             assertEquals(1, node.requests.size());
-            assertEquals("/tools/seq/v1/alloc", node.requests.get(0).exchange().getRequestURI().toString());
+            assertEquals("/tools/seq/v1/alloc?numbers=number", node.requests.get(0).exchange().getRequestURI().toString());
             assertTrue(node.requests.get(0).body().list("request_ids", String.class).get(0).startsWith("e55e951d-007a-9"));
             assertEquals(List.of(), conv.async().allocMany(List.of()).join());
         }
@@ -160,11 +161,14 @@ class SeqsvrClientTest {
     }
 
     @Test
-    void theClientFollowsANewClusterIdUnlessItWasGivenOne() throws Exception {
+    void theClientRefusesANewClusterIdWhetherOrNotItWasGivenOne() throws Exception {
         AtomicReference<String> id = new AtomicReference<>("before");
         MockNode.Interceptor checkId = request -> {
             request.exchange().getResponseHeaders().set("Seqsvr-Cluster-Id", id.get());
             String expected = request.header("Seqsvr-Cluster-Id");
+            if (request.exchange().getRequestMethod().equals("HEAD")) {
+                return request.reply(404, "");
+            }
             return expected != null && !expected.equals(id.get()) && request.refuse(421, "wrong_cluster");
         };
         try (MockNode node = new MockNode(checkId)) {
@@ -173,18 +177,17 @@ class SeqsvrClientTest {
             assertEquals(List.of(1L, 2L), List.of(free.alloc("a").first(), pinned.alloc("a").first()));
             id.set("restored");
             assertEquals("wrong_cluster", assertThrows(RefusedException.class, () -> pinned.alloc("a")).kind());
-            assertEquals(3, free.alloc("a").first());
-            assertEquals("before", node.requests.get(3).header("Seqsvr-Cluster-Id"));
-            assertEquals("restored", node.requests.get(4).header("Seqsvr-Cluster-Id"));
+            assertEquals("wrong_cluster", assertThrows(RefusedException.class, () -> free.alloc("a")).kind());
         }
     }
 
     @Test
     void theTokenIsSentAndShownNowhere() throws Exception {
-        try (MockNode node = new MockNode(request -> request.reply(401, request.header("Authorization")))) {
+        try (MockNode node = new MockNode(request -> request.reply(401, "" + request.header("Authorization")))) {
             SeqsvrException error = errorOf(node.space(node.options().token(" s3cret\n")).async().alloc("a"));
             assertEquals("unauthorized", error.kind());
-            assertEquals("Bearer s3cret", node.requests.get(0).header("Authorization"));
+            assertNull(node.requests.get(0).header("Authorization"));
+            assertEquals("Bearer s3cret", node.requests.get(1).header("Authorization"));
             assertFalse(error.toString().contains("s3cret"));
             for (SeqsvrClient.Builder options : List.of(node.options().token("s3cret\nx"), node.options().urls(),
                     node.options().urls("http://u:s3cret@a"), node.options().urls("s3cret:7180"),

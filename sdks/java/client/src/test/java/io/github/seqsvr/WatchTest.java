@@ -39,13 +39,13 @@ class WatchTest {
     }
 
     @Test
-    void afterASwitchOnlyTheNewClusterCountsWhicheverStreamReports() throws Exception {
+    void afterARestoreLowerValuesCountWhicheverStreamReports() throws Exception {
         try (SeqsvrClient fake = new FakeSeqsvrClient(); Watch watch = fake.space("conv").watch(List.of("a", "b"))) {
             watch.value("a", 50, 0);
             watch.value("b", 50, 0);
             watch.value("a", 3, 1);
-            watch.value("a", 51, 0);
-            watch.value("b", 4, 1);
+            watch.value("a", 2, 1);
+            watch.value("b", 4, 0); // from a node that knows nothing of the restored Set
             assertEquals(List.of(3L, 4L), List.of(watch.iterator().next().get(), watch.iterator().next().get()));
         }
     }
