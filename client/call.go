@@ -116,6 +116,10 @@ func (k *call) run() {
 	k.seen = k.c.routes.hub.Load()
 	var setLost <-chan struct{}
 	for {
+		if err := k.c.routes.wrongCluster(); err != nil {
+			k.abandon(err)
+			return
+		}
 		k.round.at = time.Time{}
 		k.submit()
 		k.round.at = time.Time{}

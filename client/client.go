@@ -79,9 +79,15 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	}
 	c.watches = newWatchHub(c)
 	c.routes.base, c.routes.background = c.base, &c.background
+	if cached != nil && c.routes.cacheIsStale(ctx) {
+		cached = nil
+		c.routes.hub.Replace(&router.Table{})
+	}
 	if cached == nil {
 		if err := c.firstRoutes(ctx); err != nil {
 			c.stop()
+			c.routes.end()
+			c.background.Wait()
 			c.pool.close()
 			return nil, err
 		}
@@ -91,9 +97,6 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	c.background.Go(func() { c.routes.runWatch(c.base) })
 	if o.cache != "" {
 		c.background.Go(func() { c.routes.runCache(c.base, cached) })
-	}
-	if cached != nil {
-		c.routes.checkCachedRoutes(ctx)
 	}
 	return c, nil
 }
@@ -381,13 +384,16 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// enter registers a call in flight, or fails if the client is closed. After a success, the caller
+// enter registers a call in flight, or fails if the client is closed or in the wrong cluster. After a success, the caller
 // must call Client.leave.
 func (c *Client) enter() error {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if c.closed {
 		return &Error{Kind: KindUnavailable, Err: ErrClosed}
+	}
+	if err := c.Err(); err != nil {
+		return err
 	}
 	c.calls.Add(1)
 	return nil

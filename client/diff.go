@@ -33,19 +33,17 @@ type Difference struct {
 // made, so Missing counts its numbers.
 func (d Difference) Unused() bool { return d.unused }
 
-// Unread returns how many unseen numbers were certainly issued, which excludes those in gaps. ok is
-// false if the key or its gaps could not be read. A gap can contain all of a key's messages, so use
-// Missing, and never this count, to decide whether to read.
+// Unread returns how many issued numbers the consumer has not seen. A number for which no message was stored counts
+// too. ok is false if the key or its gaps could not be read, or if some of the unseen numbers lie in a gap, which may
+// or may not contain issued numbers. Count the stored messages then.
 func (d Difference) Unread() (n int64, ok bool) {
-	if d.Err != nil || d.InHoles < 0 {
+	if !d.Exact() {
 		return 0, false
 	}
-	return d.Missing - d.InHoles, true
+	return d.Missing, true
 }
 
-// Exact reports whether Difference.Unread is exact. Otherwise it is a lower bound, because it
-// leaves out gaps, which may contain issued numbers. Both count issued numbers, not messages: a
-// number for which no message was stored counts too.
+// Exact reports whether all of the Missing numbers were issued, so that Unread has a count.
 func (d Difference) Exact() bool { return d.Err == nil && d.InHoles == 0 }
 
 // Diff takes the last number that a consumer has seen for each key, and reports how many numbers it

@@ -116,3 +116,11 @@ func TestDiffReportsFailuresPerKey(t *testing.T) {
 		}
 	})
 }
+
+func TestUnreadHasNoCountAcrossAGap(t *testing.T) {
+	for inGaps, want := range map[int64]int64{0: 5, 1: 0, 5: 0, -1: 0} {
+		if n, ok := (client.Difference{Missing: 5, InHoles: inGaps}).Unread(); n != want || ok != (want > 0) {
+			t.Errorf("with %d numbers in gaps: got %d, %t", inGaps, n, ok)
+		}
+	}
+}

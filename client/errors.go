@@ -127,6 +127,8 @@ func (e *Error) Error() string {
 		b.WriteString(e.Kind.outcome())
 	}
 	switch {
+	case errors.Is(e.Err, ErrWrongCluster):
+		b.WriteString(wrongClusterRemedy)
 	case e.expired:
 		b.WriteString("a retry cannot tell which; supply your own request id to retry for longer")
 	case e.Kind == KindUnknownResult && e.callersID:

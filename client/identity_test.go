@@ -2,87 +2,35 @@ package client_test
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-type takenOver struct {
-	old, other *fakeCluster
-	// The restored field makes the second cluster claim to be restored from a backup.
-	restored bool
-}
-
-func (n takenOver) Dial(addr string) (client.Conn, error) {
-	old, err := n.old.Dial(addr)
-	if err != nil || n.other.nodes[addr] == nil {
-		return old, err
-	}
-	other, err := n.other.Dial(addr)
-	return switchingConn{old, other, n.restored}, err
-}
-
-// switchingConn fetches routes from a second cluster when the first cluster's node is down.
-type switchingConn struct {
-	client.Conn
-	other    client.Conn
-	restored bool
-}
-
-func (c switchingConn) GetRoutes(ctx context.Context, q *seqpb.RoutesRequest) (*seqpb.RouteTable, error) {
-	t, err := c.Conn.GetRoutes(ctx, q)
-	if err != nil {
-		if t, err = c.other.GetRoutes(ctx, q); err == nil && c.restored {
-			t.Sets[0].RestoresMs = []int64{1}
-		}
-	}
-	return t, err
-}
-
-func TestClientSwitchesClusterIDOnlyWhenClusterIsReplaced(t *testing.T) {
-	all := []string{"a:1", "b:1", "c:1"}
-	for _, c := range []struct {
-		name            string
-		down, taken     []string
-		restored, moves bool
-		pin             string
-	}{
-		{name: "one address is taken", down: all[:1], taken: all[:1]},
-		{name: "most are taken, but a node lives", down: all[:2], taken: all[:2]},
-		{name: "a restored copy runs beside a living node", down: all[:2], taken: all[:2], restored: true},
-		{name: "one is taken during an outage", down: all, taken: all[:1]},
-		{name: "a restored cluster has one address", down: all, taken: all[:1], restored: true, moves: true},
-		{name: "a new cluster has most addresses", down: all, taken: all[:2], moves: true},
-		{name: "the ID is pinned", down: all, taken: all, restored: true, pin: "id-1"},
+func TestDialEnvTakesItsSettingsFromTheEnvironment(t *testing.T) {
+	for _, c := range []struct{ servers, id, ca, want string }{
+		{" a:1, ", "id-1", "", ""},
+		{"a:1", "id-2", "", "not id-2"},
+		{"a:1", "", "absent.pem", "absent.pem"},
+		{"", "", "", "SEQ_SERVER is not set"},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
-				old, other := newFake(all...), newFake(c.taken...)
-				other.change(func() { other.ID = "id-2" })
-				cl, err := client.Dial(t.Context(), all, client.WithTransport(takenOver{old, other, c.restored}), client.WithSeed(1), client.WithClusterID(c.pin))
-				if err != nil {
-					t.Fatal(err)
-				}
+		t.Setenv("SEQ_SERVER", c.servers)
+		t.Setenv("SEQ_CLUSTER_ID", c.id)
+		t.Setenv("SEQ_CA", c.ca)
+		testenv.Bubble(t, func(t *testing.T) {
+			cl, err := client.DialEnv(t.Context(), client.WithTransport(newFake("a:1")))
+			if err == nil {
 				defer cl.Close()
-				old.change(func() {
-					for _, addr := range c.down {
-						old.nodes[addr].down = true
-					}
-				})
-				// The key's owner is down, so the client keeps fetching routes.
-				if _, err := cl.Alloc(t.Context(), client.UID(0)); err == nil {
-					t.Fatal("a node that is down has served")
-				}
-				time.Sleep(time.Second)
-				if id := cl.Routes().ClusterID; (id == "id-2") != c.moves {
-					t.Errorf("the client has the routes of %s", id)
-				}
-			})
+			}
+			if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+				t.Errorf("%+v: got %v", c, err)
+			}
 		})
 	}
 }

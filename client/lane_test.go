@@ -55,7 +55,7 @@ func TestHealthOfANode(t *testing.T) {
 	}
 }
 
-func TestSpacesOfTwoClustersWithOneIDShareNoLane(t *testing.T) {
+func TestTwoSpacesWithOneIDShareNoLane(t *testing.T) {
 	var n node
 	before, after := &op{space: &terms.Space{ID: 3, Name: "chat"}}, &op{space: &terms.Space{ID: 3, Name: "inbox"}}
 	if first := n.lane(before); n.lane(after).space.Name != "inbox" || n.lane(before) != first {

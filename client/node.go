@@ -71,7 +71,7 @@ func (n *node) enqueue(ops []*op) (excess []*op, retired bool) {
 
 func (n *node) lane(o *op) *lane {
 	for _, l := range n.lanes {
-		// An operation from before a switch of clusters may have an ID that is now another space's.
+		// An operation from before a restore may have an ID that is now another space's.
 		if l.method == o.method && l.space.ID == o.space.ID && l.space.Name == o.space.Name && l.space.Kind == o.space.Kind {
 			return l
 		}

@@ -29,14 +29,14 @@ type options struct {
 	frames         framesTransport
 	tls            *tlsSettings
 	cluster        string
-	clusterID      func() string
+	clusterID      string
 	defaultTimeout time.Duration
 	maxBatch       int
 	inFlight       int
 	queue          int
 	cache          string
 	logger         logger
-	clusterLog     logger // has the warnings about changing clusters, which are not discarded by default
+	clusterLog     logger // has the warnings about other clusters, which are not discarded by default
 	rand           *lockedRand
 	onCall         func(context.Context, CallEvent)
 }
@@ -101,14 +101,14 @@ func WithQueue(keys int) Option { return func(o *options) { o.queue = keys } }
 
 // WithRouteCache keeps the routes in a file, so that a client can start while
 // no server answers. A file that cannot be read is logged and replaced. Without WithClusterID, Dial still
-// waits up to 500 ms to learn whether its addresses now belong to another cluster.
+// waits up to 500 ms to learn whether its addresses now belong to another cluster, and then ignores the file.
 //
 // If the client has a token but no TLS, and dials only loopback, it also needs RelayNever to start that way.
 func WithRouteCache(path string) Option { return func(o *options) { o.cache = path } }
 
 // WithLogger logs the problems that the client cannot return as errors, such as lost subscriptions
-// and unusable cache files. By default the client logs only that it has changed clusters, or cannot
-// check whether it should. Those warnings go to slog.Default().
+// and unusable cache files. By default the client logs only that its addresses lead to another cluster, or that
+// it cannot check them. Those warnings go to slog.Default().
 //
 // l is a *slog.Logger or a *zap.Logger. Dial rejects nil and other types.
 func WithLogger(l any) Option {

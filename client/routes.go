@@ -36,7 +36,7 @@ type routes struct {
 	// every lookup in the map.
 	sets    sync.Map
 	lastSet atomic.Pointer[setState]
-	// setLost wakes the waiting calls when a Set goes down.
+	// setLost wakes the waiting calls and watches when a Set goes down, or when the seeds vote for another cluster.
 	setLost *notify.Signal
 
 	// replace makes the client accept the next fetched table even if its version is lower
@@ -190,7 +190,6 @@ func (r *routes) runRefresh(ctx context.Context, set string, want <-chan struct{
 // server after another.
 func (r *routes) fetch(ctx context.Context, set string, isPoll bool) error {
 	var all error
-	var foreign []*foreignError
 	for _, addr := range r.candidates(set) {
 		if isPoll && len(r.pool.notAnswering()) == 0 {
 			return nil
@@ -203,13 +202,9 @@ func (r *routes) fetch(ctx context.Context, set string, isPoll bool) error {
 		if ctx.Err() != nil {
 			return all
 		}
-		if f, ok := errors.AsType[*foreignError](err); ok {
-			foreign = append(foreign, f)
-		}
 	}
-	if t := r.successor(foreign); t != nil && set == "" {
-		r.switchTo(t)
-		return nil
+	if set == "" && r.hub.Load().Known() { // No node of the cluster answers, so another may have replaced it.
+		r.suspectSeeds(time.Now())
 	}
 	return all
 }
@@ -225,11 +220,7 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 			return err
 		}
 		if id := r.expectedID(); id != "" && t.ClusterID != id {
-			return &foreignError{addr: addr, table: t, expected: id}
-		}
-		if held := r.hub.Load(); held.Known() && held.ClusterID != t.ClusterID { // The application has configured a different cluster ID, so switch to that cluster.
-			r.switchTo(t)
-			return nil
+			return fmt.Errorf("it belongs to the cluster with ID %s, not %s: check the address", t.ClusterID, id)
 		}
 		replace := set == "" && r.replace.Swap(false)
 		if replace {
@@ -383,7 +374,7 @@ func (r *routes) runFollow(ctx context.Context, last *router.Table) {
 
 // hasLeft reports whether a connection to the address, made under the earlier table, is of no further use.
 func hasLeft(earlier, later *router.Table, addr string) bool {
-	return earlier.ClusterID != later.ClusterID || lists(earlier, addr) && !lists(later, addr)
+	return lists(earlier, addr) && !lists(later, addr)
 }
 
 func lists(t *router.Table, addr string) bool {
@@ -404,7 +395,7 @@ func loadCache(opts *options) *router.Table {
 	case err != nil:
 		opts.logger.Warn("route cache not used", "error", err)
 		return nil
-	case opts.cluster != "" && t.Cluster != opts.cluster, opts.pinnedID() != "" && t.ClusterID != opts.pinnedID():
+	case opts.cluster != "" && t.Cluster != opts.cluster, opts.clusterID != "" && t.ClusterID != opts.clusterID:
 		opts.logger.Warn("route cache not used: it belongs to another cluster",
 			"path", opts.cache, "cluster", t.Cluster, "id", t.ClusterID)
 		return nil

@@ -153,28 +153,6 @@ func TestWatchDeliversEachNewRouteTable(t *testing.T) {
 	})
 }
 
-func TestRoutesAreReplacedAfterClusterRestore(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
-		f := newFake("a:1", "b:1")
-		c := dial(t, f)
-		f.change(func() {
-			f.ID, f.Version = "id-2", 3
-			for i := range f.Sections {
-				f.Sections[i] = router.Section{Owner: f.nodes["b:1"].Session, Epoch: 1, Changed: 3}
-			}
-			f.Push()
-		})
-		if _, err := c.Alloc(t.Context(), client.UID(0)); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Second) // allow time to resubscribe and fetch the routes
-		synctest.Wait()
-		if id := c.Routes().ClusterID; id != "id-2" {
-			t.Errorf("routes of %s", id)
-		}
-	})
-}
-
 func TestClientAcceptsOlderRouteTableAfterRepeatedNotOwnerErrors(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"log/slog"
@@ -12,10 +13,8 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
-	"github.com/seqsvr/seqsvr/sets"
 )
 
 var discardLog = client.WithLogger(slog.New(slog.DiscardHandler))
@@ -84,48 +83,76 @@ func captureDefaultLog(t *testing.T) *testlog.Buffer {
 	return lines
 }
 
-func TestClientFollowsItsSeedsOnlyIfMostAgree(t *testing.T) {
-	for moved, want := range []string{"id-1", "id-1", "id-2", "id-2"} {
+// firstFailure reads a counter once a second, and returns the first error.
+func firstFailure(t *testing.T, c *client.Client, seconds int) (err error) {
+	for i := 0; i < seconds && err == nil; i++ {
+		_, err = c.Current(t.Context(), client.UID(0))
+		time.Sleep(time.Second)
+	}
+	return err
+}
+
+func TestClientFailsOnlyWhileMostSeedsNameAnotherCluster(t *testing.T) {
+	for moved, want := range []error{nil, nil, client.ErrWrongCluster, client.ErrWrongCluster} {
 		t.Run(fmt.Sprint(moved), func(t *testing.T) {
 			testenv.Bubble(t, func(t *testing.T) {
 				r := newRepointed()
 				c := r.client(t, discardLog)
 				work(t, c, 1)
 				r.point(threeSeeds[:moved]...)
-				for range 20 {
-					if work(t, c, 1); c.Routes().ClusterID != "id-1" {
-						break
+				if err := firstFailure(t, c, 20); !errors.Is(err, want) || !errors.Is(c.Err(), want) {
+					t.Errorf("got %v, want %v", err, want)
+				}
+				r.silent.Store(true)
+				for range 10 {
+					if err := firstFailure(t, c, 1); !errors.Is(err, want) {
+						t.Fatalf("with silent seeds: got %v, want %v", err, want)
 					}
 				}
-				if id := c.Routes().ClusterID; id != want {
-					t.Errorf("the client uses %s, want %s", id, want)
+				r.silent.Store(false)
+				r.moved.Clear()
+				_ = firstFailure(t, c, 1) // starts the next vote
+				if last := work(t, c, 1); last != 2 || c.Routes().ClusterID != "id-1" {
+					t.Errorf("got number %d in %s", last, c.Routes().ClusterID)
 				}
 			})
 		})
 	}
 }
 
-func TestClientUsesNoConnectionFromBeforeASwitch(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
-		r := newRepointed()
-		r.old.change(func() { r.old.Counters["uid/0"] = 1000 })
-		c := r.client(t, discardLog)
-		work(t, c, 1)
-		r.point(threeSeeds...)
-		if last := work(t, c, 10); last > 1000 {
-			t.Errorf("the number %d is from the old cluster", last)
-		}
-		r.old.change(func() {
-			for addr, n := range r.old.nodes {
-				if n.open > 0 {
-					t.Errorf("%d connections to the old node at %s are open", n.open, addr)
+func TestWaitingCallFailsOnceItsClusterHasBeenReplaced(t *testing.T) {
+	for _, pin := range []string{"", "id-1"} {
+		testenv.Bubble(t, func(t *testing.T) {
+			r := newRepointed()
+			c := r.client(t, discardLog, client.WithClusterID(pin), client.WithBudget(time.Hour))
+			r.point(threeSeeds...)
+			r.old.change(func() {
+				for _, n := range r.old.nodes {
+					n.down = true
 				}
+			})
+			began := time.Now()
+			if _, err := c.Alloc(t.Context(), client.UID(0)); !errors.Is(err, client.ErrWrongCluster) || time.Since(began) > 3*time.Second {
+				t.Errorf("with the ID %q: %v after %v", pin, err, time.Since(began))
 			}
 		})
+	}
+}
+
+func TestWatchAloneNoticesAnotherCluster(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := newRepointed()
+		c := r.client(t, discardLog)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		err := c.WatchKeys(ctx, []client.Key{client.UID(0)}, func(client.KeyNews) { r.point(threeSeeds...) })
+		if !errors.Is(err, client.ErrWrongCluster) {
+			t.Errorf("got %v", err)
+		}
 	})
 }
 
-func TestSwitchIsLoggedToTheDefaultLoggerUnlessTheClientHasOne(t *testing.T) {
+func TestOtherClusterIsLoggedToTheDefaultLoggerUnlessTheClientHasOne(t *testing.T) {
 	for _, hasLogger := range []bool{false, true} {
 		testenv.Bubble(t, func(t *testing.T) {
 			r, byDefault, own := newRepointed(), captureDefaultLog(t), &testlog.Buffer{}
@@ -139,7 +166,7 @@ func TestSwitchIsLoggedToTheDefaultLoggerUnlessTheClientHasOne(t *testing.T) {
 				t.Error("a healthy client has logged")
 			}
 			r.point(threeSeeds...)
-			if work(t, c, 60); want.Count("WARN") != 1 || want.Count("got=id-2") != 1 || unwanted.Count("\n") > 0 {
+			if _ = firstFailure(t, c, 60); want.Count("WARN") != 1 || want.Count("got=id-2") != 1 || unwanted.Count("\n") > 0 {
 				t.Errorf("hasLogger %t: want one warning, in one logger:\n%s\n%s", hasLogger, want, unwanted)
 			}
 		})
@@ -162,17 +189,10 @@ func TestFailingSeedChecksAreLoggedOnceForEachSeedAndOutage(t *testing.T) {
 	})
 }
 
-func TestWatchReportsTheLowerValuesOfAnotherCluster(t *testing.T) {
+func TestWatchReportsTheLowerValuesAfterARestore(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		r := newRepointed()
 		r.old.change(func() { r.old.Counters["conv/busy"], r.old.Counters["conv/unused"] = 1000, 500 })
-		r.other.change(func() { // The space has another ID there.
-			r.other.Spaces = terms.DefaultSpaces()
-			r.other.Spaces[1].ID++
-			r.other.Map = sets.Single(r.other.Set, r.other.Spaces)
-			r.other.Counters["conv/busy"] = 7
-			r.other.Push()
-		})
 		c := r.client(t, discardLog)
 		busy, unused, w := client.Name("conv", "busy"), client.Name("conv", "unused"), c.NewWatch()
 		defer w.Close()
@@ -184,8 +204,12 @@ func TestWatchReportsTheLowerValuesOfAnotherCluster(t *testing.T) {
 		}
 		testenv.Must(t, w.Add(busy, unused))
 		expect(map[client.Key]int64{busy: 1000, unused: 500})
-		r.point(threeSeeds...)
-		work(t, c, 10)
+		r.old.change(func() {
+			r.old.Counters["conv/busy"], r.old.Counters["conv/unused"], r.old.Restores.TimesMS = 7, 0, []int64{1}
+			r.old.Version++
+			r.old.Push()
+		})
+		time.Sleep(time.Second)
 		expect(map[client.Key]int64{busy: 7, unused: 0})
 		succeeds(c.Alloc(t.Context(), busy))(t)
 		expect(map[client.Key]int64{busy: 8})

@@ -11,7 +11,7 @@ import (
 // KeyNews is one update from a KeyWatch or from WatchKeys.
 type KeyNews struct {
 	// Readings holds the newest values. Each key appears at most once, and its value never
-	// decreases between updates, unless the client has switched to another cluster (see WithClusterID).
+	// decreases between updates, unless a restore has lowered the counter.
 	Readings []Reading
 	// Missed is set if intermediate values may have been skipped. This happens when a key changes faster
 	// than the node can send updates or the caller can handle them.
@@ -157,7 +157,8 @@ func (w *KeyWatch) Close() {
 }
 
 // Next waits for an update. Updates are not queued: a slow caller gets each key's newest value, and delays
-// no other watch. Next fails if ctx ends, or with ErrClosed if the watch or the client is closed.
+// no other watch. Next fails if ctx ends, with ErrClosed if the watch or the client is closed, and with
+// ErrWrongCluster as calls do.
 //
 // If a key cannot be watched within the timeout set by WithBudget, it is reported in KeyNews.Unwatched.
 // The other keys are unaffected. ErrBusy means that the node has reached its limit of watched keys, or
@@ -170,11 +171,16 @@ func (w *KeyWatch) Next(ctx context.Context) (KeyNews, error) {
 		if w.hub.c.base.Err() != nil {
 			return KeyNews{}, errClientClosed
 		}
+		voted := w.hub.c.routes.setLost.Wait()
+		if err := w.hub.c.Err(); err != nil {
+			return KeyNews{}, asReadError(err)
+		}
 		if n := w.collect(); len(n.Readings)+len(n.Unwatched)+len(n.Refused) > 0 {
 			return n, nil
 		}
 		select {
 		case <-w.news:
+		case <-voted:
 		case <-ctx.Done():
 		case <-w.hub.c.base.Done():
 		case <-w.closed:

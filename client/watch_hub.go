@@ -112,8 +112,9 @@ func (h *watchHub) step(before, t *router.Table) (next time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now, rerouted := time.Now(), before != nil && before != t
-	if rerouted && before.ClusterID != t.ClusterID {
-		h.forgetCluster(t)
+	restored := rerouted && t.LastRestore() > before.LastRestore()
+	if restored {
+		h.forgetValues(t)
 	}
 	h.retries = slices.DeleteFunc(h.retries, func(r *watchRetry) bool {
 		due := !r.due.After(now) || (rerouted && waitsForRoutes(r.code))
@@ -126,8 +127,10 @@ func (h *watchHub) step(before, t *router.Table) (next time.Time) {
 	next = h.startMoves(t, now)
 	h.route(t)
 	for id, target := range h.targets {
-		if rerouted && hasLeft(before, t, id.addr) {
-			target.abandon() // The node may be too dead to say so.
+		if restored {
+			target.abandon(errRestored)
+		} else if rerouted && hasLeft(before, t, id.addr) {
+			target.abandon(errLeftCluster) // The node may be too dead to say so.
 		}
 		next = earlier(next, target.send(now))
 		if len(target.streams)+target.queue.len() == 0 {
@@ -140,9 +143,9 @@ func (h *watchHub) step(before, t *router.Table) (next time.Time) {
 	return next
 }
 
-// forgetCluster discards the values, positions and space IDs of the cluster before a switch. The caller must
-// end all streams before it releases the lock, so that their keys are watched anew.
-func (h *watchHub) forgetCluster(t *router.Table) {
+// forgetValues discards the values, positions and space IDs from before a restore, which can lower counters. The caller
+// must end all streams before it releases the lock, so that their keys are watched anew.
+func (h *watchHub) forgetValues(t *router.Table) {
 	for _, m := range h.moves {
 		m.dissolve(h)
 	}

@@ -23,9 +23,9 @@ type script struct {
 	opened chan *scriptedStream
 	watch  *client.KeyWatch
 	space  terms.SpaceID
-	// switchCluster gives the cluster another ID, and waits until the client has switched. It calls meanwhile
+	// restore records a restore of the cluster, and waits until the client knows of it. It calls meanwhile
 	// before it tells the client.
-	switchCluster func(meanwhile func())
+	restore func(meanwhile func())
 }
 
 type scriptedConn struct {
@@ -123,12 +123,12 @@ func inScript(t *testing.T, f func(s *script, first *scriptedStream)) {
 		cluster := newFake("a:1")
 		s := &script{Transport: cluster, t: t, opened: make(chan *scriptedStream, 100)}
 		c := dial(t, cluster, client.WithTransport(s), client.WithMaxBatch(2), discardLog)
-		s.switchCluster = func(meanwhile func()) {
-			cluster.change(func() { cluster.ID = "id-2" })
+		s.restore = func(meanwhile func()) {
+			cluster.change(func() { cluster.Restores.TimesMS, cluster.Version = []int64{1}, cluster.Version+1 })
 			meanwhile()
 			cluster.change(cluster.Push)
-			if time.Sleep(500 * time.Millisecond); c.Routes().ClusterID != "id-2" {
-				t.Fatal("the client has not switched")
+			if time.Sleep(500 * time.Millisecond); c.Routes().LastRestore() == 0 {
+				t.Fatal("the client does not know of the restore")
 			}
 		}
 		space, _ := c.Routes().Space("uid")
@@ -254,27 +254,27 @@ func TestWatchThatNoNodeResumesIsReportedAsUnwatched(t *testing.T) {
 	})
 }
 
-func TestWatchResumesNoPositionInAnotherCluster(t *testing.T) {
+func TestWatchResumesNoPositionFromBeforeARestore(t *testing.T) {
 	for _, moving := range []bool{false, true} {
 		inScript(t, func(s *script, first *scriptedStream) {
 			first.late.Store(&seqpb.KeyValues{Index: []uint32{0}, Current: []uint64{9}})
-			s.switchCluster(func() {
-				if moving { // The failure makes the client fetch the routes, so it switches during the move's back-off.
+			s.restore(func() {
+				if moving { // The failure makes the client fetch the routes, so it learns of the restore during the move's back-off.
 					first.answer(&seqpb.KeyValues{Leaving: true})
 				}
 			})
 			if values, _ := drain(s.t, s.watch); len(values) > 0 {
-				s.t.Errorf("moving %t: the watch reports the old cluster's values %v", moving, values)
+				s.t.Errorf("moving %t: the watch reports the earlier values %v", moving, values)
 			}
 			if first.ctx.Err() == nil {
-				s.t.Errorf("moving %t: the stream to the old cluster is still open", moving)
+				s.t.Errorf("moving %t: the earlier stream is still open", moving)
 			}
 			next := <-s.opened
 			for next.ctx.Err() != nil {
 				next = <-s.opened
 			}
 			if q := <-next.requests; q.Resume != nil || q.Resumed {
-				s.t.Errorf("moving %t: the new cluster is asked to resume at %v", moving, q.Resume)
+				s.t.Errorf("moving %t: the restored cluster is asked to resume at %v", moving, q.Resume)
 			}
 		})
 	}

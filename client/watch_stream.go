@@ -28,6 +28,7 @@ var (
 	errSilent      = errors.New("the node's stream has been silent for too long")
 	errNodeLeaving = errors.New("the node is about to stop")
 	errLeftCluster = errors.New("the node has left the cluster")
+	errRestored    = errors.New("the cluster has been restored")
 )
 
 // watchEditor is the optional method of a KeyStream. The released interface cannot gain it.
@@ -156,6 +157,7 @@ func (s *keyStream) run(req *seqpb.WatchKeysRequest) error {
 			if err := s.apply(m, editor); err != nil {
 				return err
 			}
+			s.target.hub.c.routes.checkSeedsIfDue(time.Now())
 			if m.Position != nil {
 				patience = silentMaxWithPosition
 			}
@@ -186,11 +188,14 @@ func (s *keyStream) apply(m *seqpb.KeyValues, editor watchEditor) error {
 	h := s.target.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := cmp.Or(s.ctx.Err(), s.validate(m)); err != nil { // A stopped stream may be from before a switch.
+	if err := cmp.Or(s.ctx.Err(), s.validate(m)); err != nil { // A stopped stream may be from before a restore.
 		return err
 	}
 	if err := changefeed.Each(m, h.byID.raise); err != nil {
 		return fmt.Errorf("%w: %w", errMalformed, err)
+	}
+	if s.applied == 0 {
+		s.learnOfRestore()
 	}
 	if applied := max(1, m.Edits); applied > s.applied {
 		s.applied, s.editable, s.editor = applied, m.Edits > 0 && editor != nil, editor
@@ -210,6 +215,23 @@ func (s *keyStream) apply(m *seqpb.KeyValues, editor watchEditor) error {
 		return nil
 	}
 	return s.applyPosition(m)
+}
+
+// learnOfRestore fetches the routes of a new stream's Set, if the stream continues an earlier one. The Set may have been
+// restored in between, and the subscription to routes covers only one Set.
+func (s *keyStream) learnOfRestore() {
+	routes := s.target.hub.c.routes
+	t := routes.hub.Load()
+	if len(t.Sets) == 1 {
+		return
+	}
+	for _, k := range s.keys {
+		if k.seen {
+			set, _ := t.Map.Lookup(k.id.Space, k.id.Position())
+			routes.refresh(set)
+			return
+		}
+	}
 }
 
 // applyPosition follows the values of a message. An error ends the stream.

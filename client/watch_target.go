@@ -100,8 +100,8 @@ func (t *watchTarget) failQueue(failures *watchFailures, why *reply) {
 }
 
 // abandon ends the streams as if the node had stopped.
-func (t *watchTarget) abandon() {
+func (t *watchTarget) abandon(why error) {
 	for _, s := range t.streams {
-		s.stop(errLeftCluster)
+		s.stop(why)
 	}
 }

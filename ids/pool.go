@@ -14,19 +14,19 @@ type Counter interface {
 	Alloc(ctx context.Context, key string, n uint32) (first uint64, err error)
 }
 
-// SwitchingCounter is a Counter that can switch to another cluster. That cluster knows nothing of a generator's
-// reservations, and gives them to other processes, so the generator discards them.
-type SwitchingCounter interface {
+// CheckedCounter is a Counter that can tell when its reservations no longer keep other processes from the same IDs,
+// as when those processes use another cluster.
+type CheckedCounter interface {
 	Counter
-	// ClusterID identifies the cluster in use. It is called for each ID, so it must be fast.
-	ClusterID() string
+	// Err returns why generators must not use their reservations, or nil. It is called for each ID, so it must be fast.
+	Err() error
 }
 
-func clusterOf(c Counter) string {
-	if switching, ok := c.(SwitchingCounter); ok {
-		return switching.ClusterID()
+func checkCounter(c Counter) error {
+	if checked, ok := c.(CheckedCounter); ok {
+		return checked.Err()
 	}
-	return ""
+	return nil
 }
 
 // pool hands out each index of a fixed range at most once, such as the worker numbers for one

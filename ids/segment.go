@@ -23,8 +23,6 @@ type Segments struct {
 
 type segment struct {
 	first, size int64
-	// cluster was in use before this range was requested.
-	cluster string
 	// When this range was fetched, and how many IDs of the previous range were still unused. Both
 	// are used to estimate the request rate.
 	since time.Time
@@ -101,12 +99,11 @@ func (g *Segments) StartAbove(ctx context.Context, floor int64) error {
 // Next returns a new ID, starting at 1. It blocks only if the current range runs out before the
 // next one has arrived.
 func (g *Segments) Next(ctx context.Context) (int64, error) {
+	if err := checkCounter(g.counter); err != nil {
+		return 0, err
+	}
 	for {
 		s := g.current.Load()
-		if cluster := clusterOf(g.counter); cluster != s.cluster {
-			g.current.CompareAndSwap(s, &segment{cluster: cluster})
-			continue
-		}
 		i := s.taken.Add(1)
 		if i == s.size/2 {
 			g.reservations.begin(s.first, g.fetch(s))
@@ -122,9 +119,7 @@ func (g *Segments) Next(ctx context.Context) (int64, error) {
 				return 0, fmt.Errorf("no segment id: %w", err)
 			}
 		}
-		if next := s.next.Load(); next != nil { // Otherwise the awaited request was for a discarded range.
-			g.current.CompareAndSwap(s, next)
-		}
+		g.current.CompareAndSwap(s, s.next.Load())
 	}
 }
 
@@ -132,11 +127,6 @@ func (g *Segments) fetch(s *segment) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if s.next.Load() != nil {
 			return nil
-		}
-		if floor := g.floor.Load(); floor > 0 && s.size == 0 && s.cluster != "" { // StartAbove may have run in another cluster.
-			if err := g.counter.(AdvancingCounter).Advance(ctx, g.key, uint64(floor)); err != nil {
-				return fmt.Errorf("counter %s: %w", g.key, err)
-			}
 		}
 		size := int64(withinLimit(g.counter, uint32(s.nextSize(time.Now()))))
 		first, err := g.counter.Alloc(ctx, g.key, uint32(size))
@@ -146,7 +136,7 @@ func (g *Segments) fetch(s *segment) func(context.Context) error {
 		if first == 0 || first > math.MaxInt64-uint64(size) {
 			return fmt.Errorf("counter %s gave %d numbers from %d: %w: ids go from 1 to 2^63−1", g.key, size, first, ErrInvalid)
 		}
-		s.next.Store(&segment{first: int64(first), size: size, cluster: s.cluster, since: time.Now(), left: max(0, s.size-s.taken.Load())})
+		s.next.Store(&segment{first: int64(first), size: size, since: time.Now(), left: max(0, s.size-s.taken.Load())})
 		return nil
 	}
 }

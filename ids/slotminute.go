@@ -12,8 +12,6 @@ import (
 // reserved in each of the 60 seconds. A new reservation replaces the struct with a copy.
 type slotMinute struct {
 	number int64
-	// cluster was in use before the first run was requested.
-	cluster string
 	// The number of IDs that this process may issue for each second of the minute.
 	places uint32
 	runs   []placeRun
@@ -42,7 +40,7 @@ func (m *slotMinute) place(i uint32) int64 {
 }
 
 func (m *slotMinute) with(first, count, at uint32) *slotMinute {
-	next := &slotMinute{number: m.number, cluster: m.cluster, places: m.places + count, at: at}
+	next := &slotMinute{number: m.number, places: m.places + count, at: at}
 	next.runs = append(next.runs, m.runs...)
 	if last := len(next.runs) - 1; last >= 0 && next.runs[last].first+next.runs[last].count == first {
 		next.runs[last].count += count
@@ -56,9 +54,9 @@ func (g *TimeSlots) minute(number int64) *atomic.Pointer[slotMinute] {
 	return &g.minutes[uint64(number)%(reachSeconds/secondsPerMinute)]
 }
 
-// lacks reports whether m, which may be nil, is from before the given minute, or from before a switch of clusters.
+// lacks reports whether m, which may be nil, is from before the given minute.
 func (g *TimeSlots) lacks(m *slotMinute, number int64) bool {
-	return m == nil || m.number < number || (m.number == number && m.cluster != clusterOf(g.places.counter))
+	return m == nil || m.number < number
 }
 
 func (g *TimeSlots) openMinute(ctx context.Context, number int64) error {
@@ -80,7 +78,7 @@ func (g *TimeSlots) reserve(number int64, seen, wanted uint32) func(context.Cont
 		old := current.Load()
 		m := old
 		if g.lacks(m, number) {
-			m = &slotMinute{number: number, cluster: clusterOf(g.places.counter)}
+			m = &slotMinute{number: number}
 		}
 		if m.number > number {
 			return errSlotsReused
@@ -100,7 +98,7 @@ func (g *TimeSlots) reserve(number int64, seen, wanted uint32) func(context.Cont
 		}
 		switch {
 		case isLost, errors.Is(err, ErrUsedUp):
-			m = &slotMinute{number: number, cluster: m.cluster, places: m.places, runs: m.runs, at: at, full: true}
+			m = &slotMinute{number: number, places: m.places, runs: m.runs, at: at, full: true}
 		case err != nil:
 			return err
 		default:

@@ -46,8 +46,6 @@ type cursor struct {
 type ownedMinute struct {
 	number, from, to int64
 	share
-	// cluster was in use before the share was requested.
-	cluster string
 	// ahead is the tick at which to prefetch the next minute's worker number. renewed is set once
 	// that prefetch has started.
 	ahead   int64
@@ -65,6 +63,9 @@ type moment struct {
 const runAhead = 100 * time.Millisecond
 
 func (l *timeline) next(ctx context.Context) (moment, error) {
+	if err := checkCounter(l.workers.counter); err != nil {
+		return moment{}, err
+	}
 	for {
 		now := l.now()
 		if now < 0 {
@@ -91,11 +92,6 @@ func (l *timeline) next(ctx context.Context) (moment, error) {
 			continue
 		}
 		m := c.minute.Load()
-		if m != nil && m.cluster != clusterOf(l.workers.counter) {
-			c.last.Or(1<<l.sequenceBits - 1) // The next worker may be lower, so it must begin in a later tick.
-			c.minute.CompareAndSwap(m, nil)
-			continue
-		}
 		if m == nil || tick >= m.to {
 			if err := l.enter(ctx, c, m, tick); err != nil {
 				return moment{}, err
@@ -174,7 +170,6 @@ func (l *timeline) reserve(c *cursor, from *ownedMinute, number int64) func(cont
 			return nil
 		}
 		workers := l.workers
-		m.cluster = clusterOf(workers.counter)
 		if l.ranged { // Look it up for each minute, so that a running generator follows a change.
 			var err error
 			if workers, err = workers.ownWorkers(); err != nil {

@@ -100,6 +100,9 @@ func (g *TimeSlots) Node() int { return int(g.node) }
 // too far in the past or future, and ErrUsedUp if all IDs for the following OverflowMax are taken.
 // After a restore from backup, new IDs have timestamps later than the restore.
 func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) {
+	if err := checkCounter(g.places.counter); err != nil {
+		return 0, err
+	}
 	own := message.Unix() + slotZone
 	second, hops := own, 0
 	for second-own <= int64(OverflowMax/time.Second) {

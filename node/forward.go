@@ -25,6 +25,8 @@ type forward struct {
 	mu     sync.Mutex
 	closed bool
 	c      *client.Client
+	// closing counts the earlier clients that still wait for their calls.
+	closing sync.WaitGroup
 }
 
 func newForward(as rpc.Dialer, servers []string, cluster string, log *zap.Logger) *forward {
@@ -39,14 +41,19 @@ func (f *forward) client(ctx context.Context) (*client.Client, error) {
 	if f.closed {
 		return nil, status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node is stopping")
 	}
-	if f.c != nil {
+	id := f.as.Cluster.ClusterID()
+	if f.c != nil && (id == "" || id == f.c.Routes().ClusterID) {
 		return f.c, nil
+	}
+	if old := f.c; old != nil { // This node has joined a rebuilt cluster, and a client stays with one.
+		f.c = nil
+		f.closing.Go(func() { _ = old.Close() })
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(f.ctx, cancel)()
 	opts := []client.Option{
-		client.WithCluster(f.cluster), client.WithClusterIDSource(f.as.Cluster.ClusterID),
+		client.WithCluster(f.cluster), client.WithClusterID(id),
 		client.WithTokenSource(f.as.Token), client.WithLogger(slogTo(f.log)), client.WithRelay(client.RelayNever),
 	}
 	if f.as.TLS != nil {
@@ -62,6 +69,7 @@ func (f *forward) client(ctx context.Context) (*client.Client, error) {
 
 func (f *forward) close() {
 	f.cancel()
+	defer f.closing.Wait()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.closed = true

@@ -74,6 +74,8 @@ func start(t testing.TB, nodes int, listeners []net.Listener) *Cluster {
 	for _, space := range spaceconf.Development() {
 		c.fake.Spaces = append(c.fake.Spaces, space.Layout())
 	}
+	// Package openim refuses a space that is not exact.
+	c.fake.Spaces = append(c.fake.Spaces, terms.Space{ID: 4, Name: "openim", Kind: terms.KindName, Exact: true})
 	c.fake.Map = sets.Single(c.fake.Set, c.fake.Spaces)
 	c.fake.Fails = func(_ *fake.Node, key string, f *seqpb.Failure) *seqpb.Failure {
 		if kind := c.fails[key]; f == nil && kind != 0 {

@@ -40,6 +40,8 @@ type mongo map[string]int64
 
 func (m mongo) GetMinSeq(_ context.Context, id string) (int64, error) { return m[id], nil }
 
+func (m mongo) GetMaxSeq(_ context.Context, id string) (int64, error) { return m["max:"+id], nil }
+
 func (m mongo) SetMinSeq(_ context.Context, id string, seq int64) error {
 	m[id] = seq
 	return nil
@@ -47,7 +49,35 @@ func (m mongo) SetMinSeq(_ context.Context, id string, seq int64) error {
 
 func sequences(t *testing.T) (*clienttest.Cluster, *openim.Sequences) {
 	c := clienttest.Start(t, 2)
-	return c, openim.New(c.Client(t), "conv", mongo{"si_old": 7})
+	return c, adapter(t, c.Client(t), mongo{"si_old": 7})
+}
+
+func adapter(t *testing.T, c *client.Client, store openim.MinSeqs) *openim.Sequences {
+	s, err := openim.New(c, "openim", store)
+	testenv.Must(t, err)
+	return s
+}
+
+func TestNewRefusesASpaceThatIsMissingOrNotExact(t *testing.T) {
+	c := clienttest.Start(t, 1).Client(t)
+	for _, space := range []string{"absent", "uid", "conv"} {
+		if _, err := openim.New(c, space, mongo{}); err == nil {
+			t.Errorf("space %s is accepted", space)
+		}
+	}
+}
+
+func TestConversationThatWasNotImportedContinuesFromOpenIMsCounter(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		s := adapter(t, clienttest.Start(t, 1).Client(t), mongo{"max:a": 500, "max:b": 60, "max:c": 7})
+		expect(t, "the first block", 500)(s.Malloc(t.Context(), "a", 2))
+		expect(t, "the second", 502)(s.Malloc(t.Context(), "a", 1))
+		expect(t, "a read", 60)(s.GetMaxSeq(t.Context(), "b"))
+		got, err := s.GetMaxSeqs(t.Context(), []string{"a", "c", "d"})
+		if want := map[string]int64{"a": 503, "c": 7, "d": 0}; err != nil || !maps.Equal(got, want) {
+			t.Errorf("%v, %v, want %v", got, err, want)
+		}
+	})
 }
 
 func expect(t *testing.T, what string, want int64) func(int64, error) {
@@ -128,7 +158,7 @@ func TestImportedConversationContinuesAfterSetMaxSeq(t *testing.T) {
 func TestClusterErrorsAreReturnedToCaller(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		c, s := sequences(t)
-		c.Fail(client.Name("conv", "sg_1"), client.KindBusy)
+		c.Fail(client.Name("openim", "sg_1"), client.KindBusy)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if _, err := s.Malloc(ctx, "sg_1", 1); err == nil || ctx.Err() == nil {
@@ -141,10 +171,10 @@ func TestClusterErrorsAreReturnedToCaller(t *testing.T) {
 }
 
 func TestMallocOutlastsAnOutageAndWastesNoNumber(t *testing.T) {
-	for _, kind := range []client.Kind{client.KindUnavailable, client.KindNotReady, client.KindBusy, client.KindUnknownResult} {
+	for _, kind := range []client.Kind{client.KindUnavailable, client.KindNotReady, client.KindBusy, client.KindUnknownResult, client.KindUnauthorized} {
 		testenv.Bubble(t, func(t *testing.T) {
 			c, s := sequences(t)
-			key := client.Name("conv", "sg_1")
+			key := client.Name("openim", "sg_1")
 			c.Fail(key, kind)
 			time.AfterFunc(4*client.DefaultBudget, func() { c.Heal(key) })
 			expect(t, fmt.Sprint(kind), 0)(s.Malloc(t.Context(), "sg_1", 3))
@@ -156,9 +186,9 @@ func TestMallocOutlastsAnOutageAndWastesNoNumber(t *testing.T) {
 func TestMallocFailsIfWaitingCannotHelp(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		cluster := clienttest.Start(t, 1)
-		c, key := cluster.Client(t), client.Name("conv", "sg_1")
-		s := openim.New(c, "conv", mongo{})
-		for kind, want := range map[client.Kind]error{client.KindUnauthorized: client.ErrUnauthorized, client.KindExhausted: client.ErrExhausted} {
+		c, key := cluster.Client(t), client.Name("openim", "sg_1")
+		s := adapter(t, c, mongo{})
+		for kind, want := range map[client.Kind]error{client.KindInvalidArgument: client.ErrInvalidArgument, client.KindExhausted: client.ErrExhausted} {
 			cluster.Fail(key, kind)
 			if _, err := s.Malloc(t.Context(), "sg_1", 1); !errors.Is(err, want) {
 				t.Errorf("got %v, want %v", err, want)
@@ -202,7 +232,7 @@ func (c *batchingCache) SetMinSeqs(_ context.Context, seqs map[string]int64) err
 
 func TestSetMinSeqsWritesToCacheInOneBatch(t *testing.T) {
 	cache := &batchingCache{mongo: mongo{}}
-	s := openim.New(nil, "conv", cache)
+	s := adapter(t, clienttest.Start(t, 1).Client(t), cache)
 	if err := s.SetMinSeqs(t.Context(), map[string]int64{"a": 1, "b": 2}); err != nil || cache.batches != 1 {
 		t.Errorf("%d batches, %v", cache.batches, err)
 	}
@@ -215,7 +245,7 @@ func TestSetMaxSeqLeavesNoGap(t *testing.T) {
 		if err := s.SetMaxSeq(t.Context(), "sg_1", 57); err != nil {
 			t.Fatal(err)
 		}
-		if gaps, err := c.Client(t).Gaps(t.Context(), client.Name("conv", "sg_1")); err != nil || len(gaps) > 0 {
+		if gaps, err := c.Client(t).Gaps(t.Context(), client.Name("openim", "sg_1")); err != nil || len(gaps) > 0 {
 			t.Errorf("%v, %v", gaps, err)
 		}
 	})

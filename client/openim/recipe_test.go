@@ -11,7 +11,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/client/clienttest"
-	"github.com/seqsvr/seqsvr/client/openim"
 	"github.com/seqsvr/seqsvr/client/openim/internal/numbers"
 	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
 )
@@ -37,7 +36,6 @@ func TestOpenIMExampleReportsTimeOfLastMessage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.Sequences = openim.New(cluster.Client(t), "conv", mongo{}) // The fake has no space openim.
 	for _, id := range []string{"quiet", "active"} {
 		if err := rdb.HSet(ctx, "MALLOC_SEQ:"+id, "TIME", 1234).Err(); err != nil {
 			t.Fatal(err)

@@ -140,13 +140,19 @@ func TestRedisClientsContinueCountersImportedFromRedis(t *testing.T) {
 		expectReply(t, old, 0, "HSET MALLOC_SEQ:"+cached+" CURR 7 LAST 51", "2")
 		expectRun(t, to.RPC, "", command+recipe, 1, "1 raised")
 		expectRun(t, to.RPC, "conversation_id,max_seq\n"+cached+",51\n"+stored+",101\n", "--space conv import - --if-missing", 0)
+		expectRun(t, to.RPC, "", "space set conv --exact", 0)
 		c, err := client.Dial(t.Context(), []string{to.RPC})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
+		var adapter *openim.Sequences
+		testenv.EventuallySucceeds(t, time.Minute, func() (err error) {
+			adapter, err = openim.New(c, "conv", nil)
+			return err
+		})
 		for id, want := range map[string]int64{cached: 7, stored: 101} {
-			if got, err := openim.New(c, "conv", nil).Malloc(t.Context(), id, 1); got != want || err != nil {
+			if got, err := adapter.Malloc(t.Context(), id, 1); got != want || err != nil {
 				t.Errorf("Malloc of %s returned %d, %v, want %d", id, got, err, want)
 			}
 			expectRun(t, to.RPC, id+"\n", "--space conv export --keys -", 0, fmt.Sprintf("%s,%d", id, want+1))

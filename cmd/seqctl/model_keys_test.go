@@ -183,11 +183,10 @@ func (m *model) diff(key client.Key) (d client.Difference, unread int64) {
 		if err != nil {
 			return err
 		}
-		var known bool
-		if unread, known = all[0].Unread(); !known {
+		if d = all[0]; d.InHoles < 0 {
 			return errors.New("the gaps are unknown")
 		}
-		d = all[0]
+		unread = d.Missing - d.InHoles
 		return nil
 	})
 	return d, unread

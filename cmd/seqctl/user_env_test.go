@@ -17,7 +17,7 @@ func statusWithHTTP(addrs ...string) *seqpb.StatusReply {
 	reply := healthy()
 	reply.ClusterId = "1234"
 	for _, addr := range addrs {
-		reply.Sets[0].Allocs = append(reply.Sets[0].Allocs, &seqpb.AllocStatus{HttpAddr: addr})
+		reply.Sets[0].Allocs = append(reply.Sets[0].Allocs, &seqpb.AllocStatus{HttpAddr: addr, Addr: strings.Replace(addr, "7180", "7100", 1)})
 	}
 	return reply
 }
@@ -28,7 +28,7 @@ func TestUserAddWritesAPrivateEnvironmentFile(t *testing.T) {
 	args := []string{"user", "add", "app", "--role", "allocate", "--env", path}
 	code, out, errs := ctl(s.addr, args...)
 	text, err := os.ReadFile(path)
-	match := regexp.MustCompile(`^SEQ_URLS=http://\[::1\]:7180,http://b:7180\nSEQ_TOKEN=(seq_\w+)\nSEQ_CLUSTER_ID=1234\n$`).FindSubmatch(text)
+	match := regexp.MustCompile(`^SEQ_URLS=http://\[::1\]:7180,http://b:7180\nSEQ_SERVER=\[::1\]:7100,b:7100\nSEQ_TOKEN=(seq_\w+)\nSEQ_CLUSTER_ID=1234\n$`).FindSubmatch(text)
 	if code != 0 || err != nil || match == nil || strings.Contains(out+errs, string(match[1])) {
 		t.Fatalf("exit %d, %q, %q; the file has %q, %v", code, out, errs, text, err)
 	}

@@ -4,38 +4,40 @@ package counter
 import (
 	"context"
 	"errors"
+	"sync"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/ids"
 )
 
-// Of returns a Counter that stores its keys, which start with ids/, in the given space. The space
-// must hold string keys. A dedicated space with a small step is best, because it keeps gaps small
-// after a machine loss (see docs/operate/steps.md).
-func Of(c *client.Client, space string) ids.Counter { return counter{c, space} }
+// Of returns a Counter that stores its keys, which start with ids/, in the given space. That must be "conv", except
+// for generators that already have their counters in another space of names.
+func Of(c *client.Client, space string) ids.Counter { return counter{c, space, &sync.Map{}} }
 
 type counter struct {
 	client *client.Client
 	space  string
+	// confirmed has the home keys of the generators that were found in the space.
+	confirmed *sync.Map
 }
 
 // The generators find these by type assertion.
 var (
 	_ ids.AdvancingCounter   = counter{}
+	_ ids.CheckedCounter     = counter{}
 	_ ids.LimitedCounter     = counter{}
 	_ ids.PartitionedCounter = counter{}
 	_ ids.RangedCounter      = counter{}
 	_ ids.RestorableCounter  = counter{}
 	_ ids.SharingCounter     = counter{}
-	_ ids.SwitchingCounter   = counter{}
 )
 
 func (c counter) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
 	return c.alloc(ctx, key, n)
 }
 
-// ClusterID implements ids.SwitchingCounter.
-func (c counter) ClusterID() string { return c.client.Routes().ClusterID }
+// Err implements ids.CheckedCounter.
+func (c counter) Err() error { return c.client.Err() }
 
 // SnowflakeWorkers implements ids.RangedCounter.
 func (c counter) SnowflakeWorkers() (from, to uint32) {
@@ -73,15 +75,29 @@ func (c counter) AllocShared(ctx context.Context, key string) (uint64, error) {
 // Advance implements ids.AdvancingCounter. It first tries to initialize the counter as a new one,
 // because that needs only the allocate role. Advancing an existing counter needs the operate role.
 func (c counter) Advance(ctx context.Context, key string, to uint64) error {
-	target := client.Target{Key: client.Name(c.space, key), To: int64(to), IfNone: true}
-	seeded, err := c.client.AdvanceMany(ctx, []client.Target{target})
-	if err == nil && seeded[0].Current < target.To {
-		_, err = c.client.Advance(ctx, target.Key, target.To)
+	current, err := Seed(ctx, c.client, c.space, key, int64(to))
+	if err == nil && current < int64(to) {
+		_, err = c.client.Advance(ctx, client.Name(c.space, key), int64(to))
 	}
 	return err
 }
 
+// Seed makes a generator's counter start above a number, unless it is in use. It returns the counter's value.
+func Seed(ctx context.Context, c *client.Client, space, key string, above int64) (current int64, err error) {
+	if err := (counter{c, space, &sync.Map{}}).checkSpace(ctx, key, above); err != nil {
+		return 0, err
+	}
+	seeded, err := c.AdvanceMany(ctx, []client.Target{{Key: client.Name(space, key), To: above, IfNone: true}})
+	if err != nil {
+		return 0, err
+	}
+	return seeded[0].Current, nil
+}
+
 func (c counter) alloc(ctx context.Context, key string, n uint32, opts ...client.CallOption) (uint64, error) {
+	if err := c.checkSpace(ctx, key, 0); err != nil {
+		return 0, err
+	}
 	for {
 		r, err := c.client.AllocN(ctx, client.Name(c.space, key), int64(n), opts...)
 		// The failed call may have consumed numbers. That only wastes them, so a retry is safe.

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestRaisingMinimumOfUsedIDGeneratorRequiresPermission(t *testing.T) {
+func TestAboveStartsOnlyAnUnusedIDGenerator(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	o := Options{Allocs: 1}
@@ -23,7 +23,7 @@ func TestRaisingMinimumOfUsedIDGeneratorRequiresPermission(t *testing.T) {
 	for i, step := range []struct {
 		token, above string
 		allowed      bool
-	}{{app, "100", true}, {app, "100", true}, {app, "9000", false}, {u.token, "9000", true}, {app, "9000", true}} {
+	}{{app, "100", true}, {app, "100", true}, {app, "9000", false}, {u.token, "9000", false}, {app, "105", true}} {
 		body := strings.NewReader(`{"above":` + step.above + `}`)
 		q, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+c.Endpoints().HTTP+"/v1/ids/segment", body)
 		must(t, err)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"log/slog"
 	"net"
 	"path/filepath"
@@ -40,7 +41,7 @@ func (b *balancer) pointAt(clusters ...*Cluster) {
 	b.target.Store(&addrs)
 }
 
-func TestBusyClientFollowsMostOfItsSeedsToAnotherCluster(t *testing.T) {
+func TestBusyClientFailsIfMostOfItsSeedsLeadToAnotherCluster(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	old, next := start(t, Options{Stores: 1, Allocs: 1}), start(t, Options{Name: "next", Stores: 1, Allocs: 1})
@@ -55,61 +56,55 @@ func TestBusyClientFollowsMostOfItsSeedsToAnotherCluster(t *testing.T) {
 	var log testlog.Buffer
 	mixed, cache := startBalancer(t, old), client.WithRouteCache(filepath.Join(t.TempDir(), "routes"))
 	must(t, dial([]string{moved.Addr()}, cache).Close())
-	follower := dial([]string{moved.Addr(), alsoMoved.Addr(), stays.Addr()}, client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-	oldID := follower.Routes().ClusterID
+	failing := dial([]string{moved.Addr(), alsoMoved.Addr(), stays.Addr()}, client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	oldID := failing.Routes().ClusterID
 	staying := map[string]*client.Client{
 		"half of its seeds moved": dial([]string{moved.Addr(), stays.Addr()}),
 		"its seed leads to both":  dial([]string{mixed.Addr()}),
 		"it has a cluster ID":     dial([]string{moved.Addr()}, client.WithClusterID(oldID)),
 	}
 	dial([]string{idleSeed.Addr()})
-	values := make(chan int64, 1000)
-	watch := follower.NewWatch()
-	must(t, watch.Add(client.UID(2)))
+	watchEnded := make(chan error, 1)
 	go func() {
-		for n, err := watch.Next(t.Context()); err == nil; n, err = watch.Next(t.Context()) {
-			for _, r := range n.Readings {
-				values <- r.Current
-			}
-		}
+		watchEnded <- failing.WatchKeys(t.Context(), []client.Key{client.UID(2)}, func(client.KeyNews) {})
 	}()
-	<-values
 
 	moved.pointAt(next)
 	alsoMoved.pointAt(next)
 	mixed.pointAt(next, next, next, next, next, old)
-	cached := dial([]string{moved.Addr()}, cache)
-	testenv.Eventually(t, waitTimeout, "a client with cached routes switches", func() bool { return cached.Routes().ClusterID != oldID })
+	testenv.Eventually(t, waitTimeout, "a client with cached routes starts in the new cluster", func() bool {
+		cached, err := client.Dial(within(t, waitTimeout), []string{moved.Addr()}, cache)
+		must(t, err)
+		defer cached.Close()
+		return cached.Routes().ClusterID != oldID
+	})
 	began, idleConnections := time.Now(), idleSeed.accepted.Load()
-	testenv.Eventually(t, time.Minute, "the switch, and a check of each seed", func() bool {
-		_, _ = follower.Current(t.Context(), client.UID(1))
-		for _, cl := range staying {
-			if alloc(t, cl, 1); cl.Routes().ClusterID != oldID {
-				return true
+	testenv.Eventually(t, time.Minute, "the failure, and a check of each seed", func() bool {
+		for name, cl := range staying {
+			if _, err := cl.Alloc(t.Context(), client.UID(1)); err != nil {
+				t.Fatalf("a client failed although %s: %v", name, err)
 			}
 		}
-		return follower.Routes().ClusterID != oldID && time.Since(began) > 11*time.Second
+		_, err := failing.Current(t.Context(), client.UID(1))
+		return errors.Is(err, client.ErrWrongCluster) && time.Since(began) > 11*time.Second
 	})
-	for name, cl := range staying {
-		if cl.Routes().ClusterID != oldID {
-			t.Errorf("a client moved although %s", name)
-		}
-	}
 	if n := idleSeed.accepted.Load() - idleConnections; n > 0 {
 		t.Errorf("an idle client made %d connections", n)
 	}
-	restarted := dial([]string{moved.Addr()})
-	if a, b := alloc(t, follower, 2).First, alloc(t, restarted, 2).First; a != 1 || b != 2 || log.Count("has a new id") != 1 {
-		t.Errorf("the running client got %d, and the restarted one %d, after %d warnings", a, b, log.Count("has a new id"))
+	if n := log.Count("lead to another cluster"); n != 1 {
+		t.Errorf("%d warnings, want 1", n)
 	}
 	select {
-	case <-values:
+	case err := <-watchEnded:
+		if !errors.Is(err, client.ErrWrongCluster) {
+			t.Errorf("the watch ended with %v", err)
+		}
 	case <-time.After(waitTimeout):
 		t.Error("the watch stayed with the old cluster")
 	}
 }
 
-func TestClientWhoseCallsAllFailFollowsItsSeed(t *testing.T) {
+func TestClientWhoseCallsAllFailLearnsThatItsSeedLeadsToAnotherCluster(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	old, next := start(t, Options{Stores: 1, Allocs: 1}), start(t, Options{Stores: 1, Allocs: 1})
@@ -117,15 +112,10 @@ func TestClientWhoseCallsAllFailFollowsItsSeed(t *testing.T) {
 	cl, err := client.Dial(within(t, waitTimeout), []string{seed.Addr()}, client.WithRelay(client.RelayAlways))
 	must(t, err)
 	defer cl.Close()
-	oldID := cl.Routes().ClusterID
 	// The new cluster relays to no node of the old one.
 	seed.pointAt(next)
 	old.allocs[0].kill()
-	testenv.EventuallySucceeds(t, time.Minute, func() error {
-		_, err := cl.Alloc(within(t, time.Second), client.UID(1))
-		return err
-	})
-	if cl.Routes().ClusterID == oldID {
-		t.Error("the client still has the old cluster's routes")
+	if _, err := cl.Alloc(within(t, time.Minute), client.UID(1)); !errors.Is(err, client.ErrWrongCluster) {
+		t.Errorf("got %v", err)
 	}
 }

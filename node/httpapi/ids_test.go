@@ -73,7 +73,6 @@ func TestNamedIDGeneratorsAreIndependentAndHonorMinimumValue(t *testing.T) {
 	}
 	for _, c := range []struct{ body, want string }{
 		{`{}`, "1"},
-		{`{"name":"orders"}`, "1"},
 		{`{"name":"orders","above":5000000}`, "5000001"},
 		{`{"name":"orders","above":5000000}`, "5000002"},
 		{`{"name":"orders"}`, "5000003"},

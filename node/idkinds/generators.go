@@ -16,7 +16,8 @@ const (
 	namedTimeSlotsMax = 16
 )
 
-type generatorKey struct{ kind, space, name string }
+// generatorKey includes the cluster, because an AllocSvr that joins a rebuilt cluster must not use its old reservations.
+type generatorKey struct{ cluster, kind, space, name string }
 
 type running struct {
 	*Generator
@@ -48,6 +49,11 @@ func (s *Service) generator(ctx context.Context, kind Kind, at generatorKey) (*G
 	if kind.Local {
 		return kind.Start(ctx, nil, "")
 	}
+	c, err := s.client(ctx)
+	if err != nil {
+		return nil, err
+	}
+	at.cluster = c.Routes().ClusterID
 	if g, err := s.started(at); g != nil || err != nil {
 		return g, err
 	}
@@ -59,10 +65,6 @@ func (s *Service) generator(ctx context.Context, kind Kind, at generatorKey) (*G
 	}
 	if g, err := s.started(at); g != nil || err != nil {
 		return g, err
-	}
-	c, err := s.client(ctx)
-	if err != nil {
-		return nil, err
 	}
 	if sp, ok := c.Routes().Space(at.space); !ok || sp.Kind != terms.KindName {
 		return nil, fmt.Errorf("%w space %.40q: ID counters need an existing space of names", ids.ErrInvalid, at.space)

@@ -12,7 +12,9 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/ids"
+	"github.com/seqsvr/seqsvr/ids/counter"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -51,6 +53,25 @@ func (m Message) Above(k Kind, floor uint64) (Message, error) {
 	}
 	m.above = int64(floor)
 	return m, nil
+}
+
+// Seed starts a segment generator above the message's floor, if it has one. It refuses to advance a generator that is in
+// use, because nodes and applications would go on issuing lower IDs from their ranges.
+func (m Message) Seed(ctx context.Context, c *client.Client, space, name string) error {
+	if m.above == 0 {
+		return nil
+	}
+	key, err := ids.SegmentKey(name)
+	if err != nil {
+		return err
+	}
+	current, err := counter.Seed(ctx, c, space, key, m.above)
+	if err != nil || current >= m.above {
+		return err
+	}
+	return fmt.Errorf("above %d is %w: the generator %q is in use, at %d, and running generators would go on issuing lower IDs: "+
+		"start a new name above %[1]d and use only that, or run \"seqctl --space %[5]s advance %[6]s %[1]d\" and send above with every request",
+		m.above, ids.ErrInvalid, name, current, space, key)
 }
 
 // MessageOf builds a Message from an RFC 3339 time and a conversation name. An empty time means

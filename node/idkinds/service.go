@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// DefaultSpace holds the ID generators' counters, unless a caller names another space.
+	// DefaultSpace holds the counters of all new ID generators.
 	DefaultSpace = terms.GeneratorSpace
 	// DefaultName is the generator name used if a caller gives none.
 	DefaultName = "default"
@@ -81,13 +81,19 @@ func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewId
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	at := generatorKey{kind.Name, cmp.Or(q.Space, DefaultSpace), cmp.Or(q.Name, DefaultName)}
+	at := generatorKey{kind: kind.Name, space: cmp.Or(q.Space, DefaultSpace), name: cmp.Or(q.Name, DefaultName)}
 	g, err := s.generator(ctx, kind, at)
 	if err != nil {
 		return nil, withStatusCode(err)
 	}
-	if err := s.mayStartAbove(ctx, at, message.above); err != nil {
-		return nil, err
+	if message.above > 0 {
+		c, err := s.client(ctx)
+		if err == nil {
+			err = message.Seed(ctx, c, at.space, at.name)
+		}
+		if err != nil {
+			return nil, withStatusCode(err)
+		}
 	}
 	reply := &seqpb.NewIdsReply{Ids: make([]*seqpb.Id, q.Count)}
 	for i := range reply.Ids {
@@ -105,35 +111,6 @@ func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewId
 		}
 	}
 	return reply, nil
-}
-
-// mayStartAbove checks that the caller may set a minimum for new IDs. If the generator's counter is
-// already in use, that requires permission to advance counters. The cluster cannot check this
-// later, because generators use the node's credentials.
-func (s *Service) mayStartAbove(ctx context.Context, at generatorKey, floor int64) error {
-	if floor == 0 {
-		return nil
-	}
-	denied := access.LoginOf(ctx).May(access.RaiseRule)
-	if denied == nil {
-		return nil
-	}
-	key, err := ids.SegmentKey(at.name)
-	if err != nil {
-		return withStatusCode(err)
-	}
-	c, err := s.client(ctx)
-	if err != nil {
-		return withStatusCode(err)
-	}
-	seeded, err := c.AdvanceMany(ctx, []client.Target{{Key: client.Name(at.space, key), To: floor, IfNone: true}})
-	if err != nil {
-		return withStatusCode(err)
-	}
-	if seeded[0].Current < floor {
-		return denied
-	}
-	return nil
 }
 
 // Parse implements seqpb.Ids.

@@ -38,8 +38,8 @@ func idNewCommand(a *app.App) *cobra.Command {
 		Long: `Generate IDs of a kind: ` + strings.Join(idkinds.Names(), ", ") + `.
 
 IDs are generated locally from counters in the cluster. The counters are in the space
-` + idkinds.DefaultSpace + `, or in the name space given with --space. UUIDs need no cluster. Each run uses
-up a worker number, so generate many IDs in one run.`,
+` + idkinds.DefaultSpace + `; --space is only for a generator that already counts in another. UUIDs need
+no cluster. Each run uses up a worker number, so generate many IDs in one run.`,
 		Example: `  seqctl id new snowflake
   seqctl id new session --conversation si_1001_1002 --output json
   seqctl id new timeslot --time 2026-09-15T10:00:00+08:00 -n 100
@@ -62,7 +62,7 @@ up a worker number, so generate many IDs in one run.`,
 	c.Flags().StringVar(&f.name, "name", idkinds.DefaultName, "generator name; IDs are unique only within one name")
 	c.Flags().StringVar(&f.message, "time", "", "time of the message for timeslot, like 2026-09-15T10:00:00+08:00 (now if empty)")
 	c.Flags().StringVar(&f.conversation, "conversation", "", "conversation of the message for session")
-	c.Flags().Uint64Var(&f.above, "above", 0, "for segment: start above this number, such as the largest existing ID")
+	c.Flags().Uint64Var(&f.above, "above", 0, "for segment: start an unused generator above this number, such as the largest existing ID")
 	return c
 }
 
@@ -99,6 +99,9 @@ func newIDs(ctx context.Context, a *app.App, kind idkinds.Kind, f *idFlags, n in
 		defer cl.Close()
 		if _, err := a.KeysOf(cl.Routes(), []string{"ids"}); err != nil {
 			return err
+		}
+		if err := message.Seed(starting, cl, a.Space, f.name); err != nil {
+			return idFailed(err)
 		}
 		c = counter.Of(cl, a.Space)
 	}

@@ -16,13 +16,13 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// appEnv is what the Java, Node.js and Python SDKs read from their environment, besides the token.
+// appEnv is what the SDKs read from their environment, besides the token.
 type appEnv struct {
-	urls          []string
+	urls, servers []string
 	ca, clusterID string
 }
 
-// findAppEnv asks every Set for the HTTP addresses of its running AllocSvrs.
+// findAppEnv asks every Set for the addresses of its running AllocSvrs.
 func findAppEnv(ctx context.Context, a *app.App) (env appEnv, err error) {
 	scheme := "http://"
 	if a.Dialer.TLS != nil {
@@ -43,18 +43,23 @@ func findAppEnv(ctx context.Context, a *app.App) (env appEnv, err error) {
 	env.clusterID = status.ClusterID
 	for _, set := range status.Sets {
 		for _, node := range set.Allocs {
+			if node.Addr != "" {
+				env.servers = append(env.servers, node.Addr)
+			}
 			if node.HTTPAddr != "" {
 				env.urls = append(env.urls, scheme+node.HTTPAddr)
 			}
 		}
 	}
+	slices.Sort(env.servers)
+	env.servers = slices.Compact(env.servers)
 	slices.Sort(env.urls)
 	env.urls = slices.Compact(env.urls)
 	if len(env.urls) == 0 {
 		return env, errors.New("no AllocSvr serves HTTP, so --env has no address to write: nothing was changed: see seqctl status, or use --out")
 	}
 	// No quoting of these characters means the same to a shell, systemd and Node.js.
-	if text := env.ca + env.clusterID + strings.Join(env.urls, ""); strings.ContainsAny(text, "'\r\n") {
+	if text := env.ca + env.clusterID + strings.Join(slices.Concat(env.urls, env.servers), ""); strings.ContainsAny(text, "'\r\n") {
 		return env, fmt.Errorf("--env cannot hold a quote or a line break, as in %q or %q: nothing was changed: move the CA file, or use --out", env.ca, env.urls)
 	}
 	return env, nil
@@ -62,7 +67,7 @@ func findAppEnv(ctx context.Context, a *app.App) (env appEnv, err error) {
 
 // file returns the variables, with the token, as the lines of an environment file.
 func (e appEnv) file(token string) string {
-	lines := []string{assignment("SEQ_URLS", strings.Join(e.urls, ","))}
+	lines := []string{assignment("SEQ_URLS", strings.Join(e.urls, ",")), assignment(app.ServerVariable, strings.Join(e.servers, ","))}
 	if e.ca != "" {
 		lines = append(lines, assignment("SEQ_CA", e.ca))
 	}

@@ -37,6 +37,7 @@ type Cluster struct {
 	Sections []router.Section
 	Sessions terms.SessionID // the last session ID assigned
 	Nodes    []*Node
+	Restores router.Restores
 
 	Counters map[string]uint64
 	// Holes maps a key to the gap (range of skipped numbers) that its next allocation will report.
@@ -120,7 +121,7 @@ func (c *Cluster) Push() { c.hub.Replace(c.table()) }
 func (c *Cluster) Close() { c.hub.Close() }
 
 func (c *Cluster) table() *router.Table {
-	r := &router.SetRoutes{Name: c.Set, Version: c.Version, Sections: append([]router.Section(nil), c.Sections...)}
+	r := &router.SetRoutes{Name: c.Set, Version: c.Version, Restores: c.Restores, Sections: append([]router.Section(nil), c.Sections...)}
 	for _, n := range c.Nodes {
 		if n.Session != 0 {
 			r.Nodes = append(r.Nodes, router.Node{Session: n.Session, ID: n.ID, Addr: n.Addr})

@@ -282,7 +282,6 @@ func (f *fixture) testCutover(t *testing.T) {
 	}
 	for _, at := range places {
 		keys, owner := f.keys(t, "uid", at, 1)
-		keys[0] = "0" + keys[0] // "07" and "7" are the same uid
 		each(t, func(t *testing.T, p protocol, op operation) {
 			want := outcome{code: invalid, cost: max(1, op.costPerKey)}
 			if op.name == "advance" {

@@ -4,8 +4,6 @@ package numbers
 import (
 	"context"
 	"errors"
-	"os"
-	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -21,14 +19,14 @@ type Numbers struct {
 	rdb redis.UniversalClient
 }
 
-// New connects to the nodes in SEQ_SERVER, with SEQ_TOKEN, SEQ_CLUSTER_ID and SEQ_CA if they are set.
+// New connects to the cluster that the environment names.
 func New(ctx context.Context, rdb redis.UniversalClient, cache openim.MinSeqs) (Numbers, error) {
-	options := []client.Option{client.WithToken(os.Getenv("SEQ_TOKEN")), client.WithClusterID(os.Getenv("SEQ_CLUSTER_ID"))}
-	if ca := os.Getenv("SEQ_CA"); ca != "" {
-		options = append(options, client.WithCAFile(ca))
+	c, err := client.DialEnv(ctx)
+	if err != nil {
+		return Numbers{}, err
 	}
-	c, err := client.Dial(ctx, strings.Split(os.Getenv("SEQ_SERVER"), ","), options...)
-	return Numbers{openim.New(c, "openim", cache), rdb}, err
+	sequences, err := openim.New(c, "openim", cache)
+	return Numbers{sequences, rdb}, err
 }
 
 // Malloc first waits until Redis has the time, because OpenIM drops the messages after any error.
