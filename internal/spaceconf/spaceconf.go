@@ -89,7 +89,7 @@ func Unmet(declared, cluster []terms.Space) string {
 	for _, want := range declared {
 		have, exists := named(cluster, want.Name)
 		switch {
-		case !want.Exact || have.Exact || exists && want.Name == terms.GeneratorSpace:
+		case !want.Exact || have.Exact || want.Name == terms.GeneratorSpace:
 		case exists:
 			return fmt.Sprintf("%s is declared exact, but is ordinary: run seqctl space set %[1]s --exact, or change the spaces setting", want.Name)
 		default:

@@ -50,6 +50,7 @@ func TestOnlyExactDeclarationsCanBeUnmet(t *testing.T) {
 		{ordinary, exact, ""},
 		{ordinary, terms.DefaultSpaces(), ""},
 		{Default(), terms.DefaultSpaces(), ""},
+		{Default(), terms.DefaultSpaces()[:1], ""},
 		{exact, ordinary, "chat is declared exact, but is ordinary: run seqctl space set chat --exact, or change the spaces setting"},
 		{exact, terms.DefaultSpaces(), "chat is declared exact, but does not exist: run seqctl space add chat:name --exact"},
 	} {
