@@ -9,9 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
 )
@@ -166,10 +168,14 @@ func (c *Client) AllocN(ctx context.Context, key Key, n int64, opts ...CallOptio
 // AllocMany allocates numbers for many keys, batching the keys that have the same owner. The
 // results are in request order, and a key that appears more than once gets its numbers in that
 // order. If some keys fail, the error is a *PartialError, their results have Err set, and the other
-// results are valid. If any request is invalid, nothing is sent and no results are returned.
+// results are valid. If any request is invalid, nothing is sent and no results are returned. So it is
+// if all requests have one request ID and a key appears twice, because both would get the same numbers.
 func (c *Client) AllocMany(ctx context.Context, reqs []Request) (_ []Result, err error) {
 	trace := c.trace(ctx, methodAlloc, len(reqs), func() Key { return reqs[0].Key })
 	defer trace.end(&err)
+	if err := c.checkSharedID(ctx, reqs); err != nil {
+		return nil, err
+	}
 	out := make([]Result, len(reqs))
 	failed, err := c.many(ctx, trace, methodAlloc, reqs, nil, func(o *op, err error) {
 		if err != nil {
@@ -182,6 +188,27 @@ func (c *Client) AllocMany(ctx context.Context, reqs []Request) (_ []Result, err
 		return nil, err
 	}
 	return out, partial(failed, len(reqs), func(i int) error { return out[i].Err })
+}
+
+// checkSharedID refuses a key that appears twice in a call with one request ID. A node that forwards requests combines
+// those of separate calls, so there the second is a retry of the first.
+func (c *Client) checkSharedID(ctx context.Context, reqs []Request) error {
+	if len(reqs) < 2 || reqs[0].RequestID == [16]byte{} {
+		return nil
+	}
+	_, forwarded := admission.OriginOf(ctx)
+	if forwarded || slices.ContainsFunc(reqs, func(r Request) bool { return r.RequestID != reqs[0].RequestID }) {
+		return nil
+	}
+	t, seen := c.routes.hub.Load(), make(map[terms.Key]bool, len(reqs))
+	for _, r := range reqs {
+		id, _, err := r.Key.resolve(t)
+		if err == nil && seen[id] { // An invalid key is refused later.
+			return invalid(r.Key, "the key appears twice with one request ID: list it once with a larger count, or give each request its own ID")
+		}
+		seen[id] = true
+	}
+	return nil
 }
 
 // Current returns the last number issued for a key to any caller, or 0 if there is none. It

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -284,6 +285,24 @@ func TestRetriesOfALargeAdvanceAreSentOneAtATime(t *testing.T) {
 		_, err := dial(t, f, client.WithBudget(1900*time.Millisecond)).AdvanceMany(t.Context(), targets)
 		if err == nil || f.arrivals() != 10 {
 			t.Errorf("%d requests in the time of 10, then %v", f.arrivals(), err)
+		}
+	})
+}
+
+func TestOneRequestIDCannotCoverAKeyTwice(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		c, id := dial(t, newFake("a:1")), [16]byte{1}
+		reqs := []client.Request{{Key: client.UID(1), N: 1, RequestID: id}, {Key: client.UID(2), N: 1, RequestID: id}, {Key: client.In("uid", "1"), N: 1, RequestID: id}}
+		if _, err := c.AllocMany(t.Context(), reqs); !errors.Is(err, client.ErrInvalidArgument) {
+			t.Errorf("got %v", err)
+		}
+		results, err := c.AllocMany(admission.WithOrigin(t.Context(), admission.Origin{}), reqs)
+		if err != nil || results[0].Replayed || results[2].First != 1 {
+			t.Errorf("forwarded: %+v, %v", results, err)
+		}
+		reqs[2].RequestID[0]++
+		if results, err = c.AllocMany(t.Context(), reqs); err != nil || results[2].First != 2 {
+			t.Errorf("with another ID: %+v, %v", results, err)
 		}
 	})
 }

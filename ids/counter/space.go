@@ -29,6 +29,7 @@ const (
 	// minutesSearched covers every minute for which a generator can still issue IDs.
 	minutesSearched = int64((ids.MessageAgeMax + ids.MessageAheadMax) / time.Minute)
 	keysPerSearch   = 1000
+	briefRead       = 250 * time.Millisecond
 )
 
 // checkSpace returns an error if a generator must not use a key of this space. above is the number that the key is about
@@ -41,7 +42,7 @@ func (c counter) checkSpace(ctx context.Context, key string, above int64) error 
 	home, name, kind, suffix := parts[1], parts[2], parts[3], parts[4]
 	if c.space == terms.GeneratorSpace {
 		if kind != "segment" {
-			return nil
+			return c.checkWorkersElsewhere(ctx, name, home, suffix)
 		}
 		return c.checkOtherSpaces(ctx, name, home, above)
 	}
@@ -65,18 +66,45 @@ func (c counter) checkSpace(ctx context.Context, key string, above int64) error 
 		ids.ErrInvalid, c.space, kind, name, remedy)
 }
 
-// checkOtherSpaces refuses to start a segment generator below the IDs that it has issued from another space.
-func (c counter) checkOtherSpaces(ctx context.Context, name, home string, above int64) error {
+func (c counter) otherSpaces() (names []string) {
+	for _, space := range c.client.Routes().Spaces {
+		if space.Kind == terms.KindName && space.Name != c.space && !space.Dropped {
+			names = append(names, space.Name)
+		}
+	}
+	return names
+}
+
+// checkWorkersElsewhere refuses to start a time-based generator that has its home key in another space, where it
+// reserves the same workers. These generators must start while a Set is down, so a read that fails refuses nothing.
+func (c counter) checkWorkersElsewhere(ctx context.Context, name, home, suffix string) error {
 	if _, confirmed := c.confirmed.Load(home); confirmed {
 		return nil
 	}
-	var others []string
-	for _, space := range c.client.Routes().Spaces {
-		if space.Kind == terms.KindName && space.Name != c.space {
-			others = append(others, space.Name)
+	brief, cancel := context.WithTimeout(ctx, briefRead)
+	defer cancel()
+	for _, space := range c.otherSpaces() {
+		if last, _ := c.highest(brief, space, home, home+suffix); last == 0 {
+			continue
 		}
+		found, err := c.findGenerator(ctx, home, suffix)
+		if err != nil {
+			return err
+		}
+		if !found {
+			return fmt.Errorf("%w space %q: the generator %q counts in the space %s: name that space, or use another name",
+				ids.ErrInvalid, c.space, name, space)
+		}
+		break
 	}
-	if len(others) == 0 {
+	c.confirmed.Store(home, true)
+	return nil
+}
+
+// checkOtherSpaces refuses to start a segment generator below the IDs that it has issued from another space.
+func (c counter) checkOtherSpaces(ctx context.Context, name, home string, above int64) error {
+	others := c.otherSpaces()
+	if _, confirmed := c.confirmed.Load(home); confirmed || len(others) == 0 {
 		return nil
 	}
 	own, err := c.highest(ctx, c.space, home)

@@ -22,7 +22,6 @@ func TestOnlyAGeneratorThatHasCountersInASpaceMayUseIt(t *testing.T) {
 				_, err := counter.Of(cl, space).Alloc(t.Context(), fmt.Sprintf(form, minute), 1)
 				return err
 			}
-			testenv.Must(t, alloc("conv", minute))
 			if err := alloc("chat", minute); !errors.Is(err, ids.ErrInvalid) {
 				t.Errorf("%s is new in chat: %v", form, err)
 			}
@@ -30,6 +29,12 @@ func TestOnlyAGeneratorThatHasCountersInASpaceMayUseIt(t *testing.T) {
 			testenv.Must(t, err)
 			testenv.Must(t, alloc("chat", minute))
 			testenv.Must(t, alloc("chat", 2*minute))
+			if err := alloc("conv", minute); !errors.Is(err, ids.ErrInvalid) {
+				t.Errorf("%s is new in conv, and counts in chat: %v", form, err)
+			}
+			_, err = cl.Alloc(t.Context(), client.Name("conv", fmt.Sprintf(form, minute-1)))
+			testenv.Must(t, err)
+			testenv.Must(t, alloc("conv", minute))
 		})
 	}
 }

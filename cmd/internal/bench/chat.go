@@ -73,7 +73,7 @@ func (c *chooser) message(buf []int) []int {
 		for i := range groupSize {
 			buf[i] = (first + i) % int(c.keys)
 		}
-		return buf[:groupSize]
+		return buf[:min(groupSize, c.keys)] // One request ID cannot cover a key twice.
 	}
 	return append(buf[:0], c.next())
 }

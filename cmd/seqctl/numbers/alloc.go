@@ -3,7 +3,6 @@ package numbers
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -34,7 +33,7 @@ of up to 255 bytes. Give one for all keys, or repeat the flag for each key.`,
   seqctl --space conv alloc -- -a-name-with-a-dash`,
 		Args: app.SomeKeys,
 		RunE: func(c *cobra.Command, args []string) error {
-			ids, err := requestIDs(idTexts, args)
+			ids, err := requestIDs(idTexts, len(args))
 			if err != nil {
 				return err
 			}
@@ -56,11 +55,7 @@ of up to 255 bytes. Give one for all keys, or repeat the flag for each key.`,
 	return c
 }
 
-func requestIDs(texts []string, keyTexts []string) (ids [][16]byte, err error) {
-	keys := len(keyTexts)
-	if len(texts) == 1 && len(slices.Compact(slices.Sorted(slices.Values(keyTexts)))) < keys {
-		return nil, cli.Usagef("a key appears twice with one request ID, so both would get the same numbers: use -n, or give one ID each")
-	}
+func requestIDs(texts []string, keys int) (ids [][16]byte, err error) {
 	if len(texts) > 1 && len(texts) != keys {
 		return nil, cli.Usagef("%d request IDs for %d keys: give one for all, or one each", len(texts), keys)
 	}
