@@ -15,7 +15,7 @@ func TestExportCountsOrIncludesUnlistedCounters(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	from, to := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC, cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
-	expectRun(t, from, "a,5\nb,6\nc,7\n9,8\n", "import -", 0)
+	expectRun(t, from, "a,5\nb,6\nc,7\n9,8\n", "import - --db 0", 0)
 	expectRun(t, from, "a\n", "--space conv export --keys -", 0, "left out 2 counters")
 	expectRun(t, to, "", "space add other:name", 0)
 	for i, flags := range [][]string{{"--keys", write(t, "keys", "a\n")}, {"--keys", write(t, "fields", "key,field\na,\n")}, nil} {
@@ -67,10 +67,10 @@ func TestExportJustAfterAMigrationListsEachCounterOnce(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	server := cluster.StartFor(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 1}).Endpoints().RPC
-	expectRun(t, server, "a,5\nb,5\n7,5\n", "import -", 0)
+	expectRun(t, server, "a,5\nb,5\n7,5\n", "import - --db 0", 0)
 	expectRun(t, server, "", "space set conv --exact", 0)
 	expectRun(t, server, "", "set move --from s1 --to s2 --all --yes", 0)
-	expectRun(t, server, "a,9\nb,9\n7,9\n", "import -", 0)
+	expectRun(t, server, "a,9\nb,9\n7,9\n", "import - --db 0", 0)
 	code, table, errs := ctl(server, "export", "--all", "--timeout", "30s")
 	if code != 0 || strings.Count(table, ",9\n") != 3 || strings.Count(table, "\n") != 4 {
 		t.Errorf("exit %d, want a header and three rows with the number 9:\n%s%s", code, table, errs)

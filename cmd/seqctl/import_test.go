@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -41,11 +42,11 @@ func TestImportValidatesFilesAndAdvancesCounters(t *testing.T) {
 
 	expectRun(t, server, strings.Repeat("a,5\n", 5000)+"b,1.200\n", "import -", 1, "line 5001", "--decimal-mark", "nothing was imported")
 	expectRun(t, server, "", "import -", 1, "no data rows")
-	expectRun(t, server, "a,5", "import - --strip-prefix x", 2, "does not apply")
-	expectRun(t, server, "a,5", "import - --dry-run", 0, "1 would be raised")
+	expectRun(t, server, "a,5\n", "import - --strip-prefix x", 2, "does not apply")
+	expectRun(t, server, "a,5\n", "import - --dry-run", 0, "1 would be raised")
 	expectCurrent(t, server, "a", 0)
 
-	expectRun(t, server, "June\n\nmax_seq;id\n9;a\n57;a\n8;a\n0;zero\n3;42\n", "import -", 0,
+	expectRun(t, server, "June\n\nmax_seq;id\n9;a\n57;a\n8;a\n0;zero\n3;42\n", "import - --db 0", 0,
 		"semicolon-separated, header on line 3", `keys in column 2 "id"`, `title on line 1: "June"`, `"a" = 57`, "1 for space uid")
 	expectRun(t, server, "", "--space conv --output json diff a=50", 0, `"current":57,"missing":7`)
 	expectRun(t, server, "", "--space conv --output json gaps a", 0, `"gaps":[]`)
@@ -56,17 +57,17 @@ func TestImportValidatesFilesAndAdvancesCounters(t *testing.T) {
 	expectCurrent(t, server, "a", 57)
 	expectCurrent(t, server, "b", 100)
 
-	expectRun(t, server, "0088,5", "import - --dry-run", 0, "1 for space conv", "leading zeros", "--space uid")
-	expectRun(t, server, "0088,5", "import - --space uid", 0, "1 for space uid")
-	expectRun(t, server, `DOM\user,6`, "import -", 0, "1 for space conv")
+	expectRun(t, server, "0088,5\n", "import - --dry-run", 1, "nothing was imported", "leading zeros", "--space uid")
+	expectRun(t, server, "0088,5\n", "import - --space uid", 0, "1 for space uid")
+	expectRun(t, server, `DOM\user,6`+"\n", "import -", 0, "1 for space conv")
 	for _, c := range []struct{ key, format, want string }{{"88.0", "integer", "88,5"}, {`DOM\\user`, "escaped", ",6"}} {
 		expectRun(t, server, "a\n"+c.key+"\n", "export --keys -", 1, "line 2", "--key-format "+c.format)
 		expectRun(t, server, "a\n"+c.key+"\n", "export --keys - --key-format "+c.format, 0, c.want)
 		expectRun(t, server, "a\n"+c.key+"\n", "export --keys - --key-format text", 0, "left out 1")
 	}
 
-	expectRun(t, server, "43,5", "import - --db 1", 0, "1 for space uid", "set redis_databases to 1=uid+conv")
-	expectRun(t, server, "43,5", "import - --db 1 --redis-databases=", 0, "1 for space conv")
+	expectRun(t, server, "43,5\n", "import - --db 1", 0, "1 for space uid", "set redis_databases to 1=uid+conv")
+	expectRun(t, server, "43,5\n", "import - --db 1 --redis-databases=", 0, "1 for space conv")
 }
 
 func TestExportedCountersContinueWithoutGapsInNewCluster(t *testing.T) {
@@ -111,7 +112,7 @@ func TestExportedCountersContinueWithoutGapsInNewCluster(t *testing.T) {
 	allocate(from)
 	expectRun(t, source, "", "set move --from s1 --to s2 --range 0-1024 --yes", 0)
 	last := allocate(from)
-	expectRun(t, source, "9999,0\nzero,0\n", "import -", 0)
+	expectRun(t, source, "9999,0\nzero,0\n", "import - --db 0", 0)
 
 	expectRun(t, source, "", "--space conv export", 2, "--keys")
 	expectRun(t, source, "user_id\n1\n", "--space uid export --keys - --output json", 0, `{"key":"1","number":4}`)
@@ -142,7 +143,7 @@ func TestImportNeverMergesOrRenamesCountersSilently(t *testing.T) {
 
 	const tills = "store_id,year,counter\nlyon,2030,700\nnice,2030,8\nlyon,2031,41\n"
 	for _, flags := range []string{"", "--dry-run", "--skip-invalid"} {
-		expectRun(t, server, tills, "import - "+flags, 1, "nothing was imported", `lines 2 and 4 have the same key "lyon"`, `"year"`, "--key-column 1,2")
+		expectRun(t, server, tills, "import - --key-column 1 --value-column 3 "+flags, 1, "nothing was imported", `lines 2 and 4 have the same key "lyon"`, `"year"`, "--key-column 1,2")
 	}
 	expectCurrent(t, server, "nice", 0)
 	expectRun(t, server, tills, "import - --key-column store_id,year", 0, "3 counters: 3 raised")
@@ -151,12 +152,12 @@ func TestImportNeverMergesOrRenamesCountersSilently(t *testing.T) {
 	expectRun(t, server, tills, "import - --key-column store_id,year --key-separator=", 0, "3 counters: 3 raised")
 	expectCurrent(t, server, "lyon2031", 41)
 	expectRun(t, server, tills, "--space conv export --keys - --key-column store_id,year", 0, "lyon:2031,41")
-	expectRun(t, server, tills, "import - --merge-repeated", 0, "2 counters: 2 raised", "repeated keys: 1 ")
+	expectRun(t, server, tills, "import - --key-column 1 --value-column 3 --merge-repeated", 0, "2 counters: 2 raised", "repeated keys: 1 ")
 	expectCurrent(t, server, "lyon", 700)
 	expectRun(t, server, "a:b,c,1\na,b:c,2\n", "import - --key-column 1,2 --value-column 3", 1, "--key-separator")
 	expectRun(t, server, "key,seq,updated_at\nx,9,May\nx,3,June\nx,9,July\n", "import - --output json", 0, `"imported":1,`, `"repeated":2`)
 	expectCurrent(t, server, "x", 9)
-	expectRun(t, server, "uid,day,seq\n007,1,5\n7,2,6\n", "--space uid import -", 1, `the same key "7"`)
+	expectRun(t, server, "uid,day,seq\n007,1,5\n7,2,6\n", "--space uid import - --key-column 1 --value-column 3", 1, `the same key "7"`)
 
 	for _, spoiled := range []string{"n/a", "１２", "12 3", "012", "-4", "99999999999"} {
 		for _, header := range []string{"uid", "user_id"} {
@@ -166,9 +167,9 @@ func TestImportNeverMergesOrRenamesCountersSilently(t *testing.T) {
 	expectRun(t, server, "uid,seq\nann,5\n11,5\n", "import - --skip-invalid", 1, "1 counters: 1 raised, 0 unchanged; 1 rejected")
 	expectRun(t, server, "uid,seq\nann,5\n11,5\n", "import - --dry-run --space conv", 0, "2 for space conv")
 	expectRun(t, server, "uid,seq\nann,5\n11,5\n", "import - --dry-run --key-format text", 0, "1 for space conv", "1 for space uid")
-	expectRun(t, server, "id,seq\n21,5\n2O2,5\n", "import - --dry-run", 0, "warning: the keys are partly uids and partly names")
+	expectRun(t, server, "id,seq\n21,5\n2O2,5\n", "import - --dry-run", 1, "the keys are partly uids and partly names")
 	expectRun(t, server, "user_id,seq\nann,5\n", "import - --dry-run", 0, "1 for space conv")
-	expectRun(t, server, "sequencename,last_value\norders,5\n", "import - --dry-run", 0, "warning: pg_sequences has no last_value")
+	expectRun(t, server, "sequencename,last_value\norders,5\n", "import - --dry-run", 1, "pg_sequences has no last_value")
 }
 
 func TestInterruptedImportSaysThatItsCountsMayBeTooLow(t *testing.T) {
@@ -191,4 +192,32 @@ func TestInterruptedImportSaysThatItsCountsMayBeTooLow(t *testing.T) {
 	for _, name := range []string{"name-0", "name-99999"} {
 		expectRun(t, server, "", "-o json --space conv alloc "+name, 0, `"first":6,`)
 	}
+}
+
+func TestImportRefusesADoubtUntilAFlagSettlesIt(t *testing.T) {
+	t.Parallel()
+	server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, Spaces: spaceconf.Development()}).Endpoints().RPC
+	for _, c := range []struct{ input, flags, remedy, space, key string }{
+		{"a,50\n", "", "--space chat", "chat", "a"},
+		{"key,number\nb,50\n", "", "--space conv", "conv", "b"},
+		{"c,50\n", "", "--db 0", "conv", "c"},
+		{"conversation_id,max_seq\n1001,50\n", "", "--space chat", "chat", "1001"},
+		{"key,seq\n1001,3\n0042,50\n", "", "--space uid", "uid", "42"},
+		{"x,3\nd ,50\n", "--space chat", "--blanks keep", "chat", "d "},
+		{"x,3\ne ,50\n", "--space chat", "--blanks trim", "chat", "e"},
+		{"x\t3\nf\t50", "--space chat", "--complete", "chat", "f"},
+		{"biz_tag,max_id,step\ng,50,10\n", "--space conv", "--segments=false", "conv", "g"},
+	} {
+		expectRun(t, server, c.input, "import - "+c.flags, 1, "nothing was imported", c.remedy)
+		expectRun(t, server, c.input, "import - "+c.flags+" "+c.remedy, 0)
+		if _, out, errs := ctl(server, "--timeout", "30s", "-o", "json", "--space", c.space, "alloc", c.key); !strings.Contains(out, `"first":51,`) {
+			t.Errorf("%q with %s: %s%s", c.input, c.remedy, out, errs)
+		}
+	}
+	for _, uids := range []string{"7,50\n", "user_id,max_seq\n7,50\n", "key,number\n7,50\n"} {
+		expectRun(t, server, uids, "import -", 0, "1 for space uid")
+	}
+	// An editor may omit the last line break. A file that a full disk has cut off ends with a block.
+	expectRun(t, server, "", "--space chat import "+write(t, "typed.csv", "h,50"), 0)
+	expectRun(t, server, "", "--space chat import "+write(t, "cut.csv", strings.Repeat("i,5\n", 1023)+"j,50"), 1, "--complete")
 }

@@ -13,7 +13,7 @@ func TestImportSeedsSegmentGeneratorsOrPointsThemOut(t *testing.T) {
 	t.Parallel()
 	const table = "biz_tag\tmax_id\tstep\norders\t52000\t2000\n42\t700\t100\n"
 	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
-	expectRun(t, server, table, "import -", 0, "pass --segments")
+	expectRun(t, server, table, "import -", 1, "pass --segments")
 	expectRun(t, server, table, "import - --segments", 0, "2 raised")
 	expectRun(t, server, "", "id new segment --name orders -o json", 0, `"52001"`)
 	expectRun(t, server, "", "id new segment --name 42 -o json", 0, `"701"`)

@@ -1,6 +1,7 @@
 package counterfile
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -28,18 +29,16 @@ var (
 	// spaces.
 	otherName = regexp.MustCompile(`^(step|increment|cache|cycle)\b|\b(min|minimum|first|start|next|read|ack|acked|prev)(seq)?\b|\b(at|time|date|notes?|comments?|descriptions?|remarks?|(member|unread) count)$|最小|已读|备注`)
 	valueName = regexp.MustCompile(`^([a-z ]*(seq|sequence|counter)( ?(no|num|number|value))?|seq ?id|((max|maximum|last|latest|current|curr?|now) ?)((msg|message) )?(id|value|val|number|num|no|issued)?|value|val|number|num|count|n|\p{Han}*(序号|序列号|计数|值))$`)
-	keyName   = regexp.MustCompile(`^(([a-z]+ )*(id|uid|uuid|key|name)|(conversation|conv|user|room|chat|channel|group|session|topic|thread|stream)(id)?|biz tag|(sequence|seq|table)name|(会话|用户|群|群组|房间) ?(id)?|键|名称)$`)
+	keyName   = regexp.MustCompile(`^(([a-z]+ )*(id|uid|uuid|key|name|slug)|(conversation|conv|user|room|chat|channel|group|session|topic|thread|stream)(id)?|biz tag|(sequence|seq|table)name|(会话|用户|群|群组|房间) ?(id)?|键|名称)$`)
 	nextName  = regexp.MustCompile(`^(([a-z]+ )*next ?((msg|message|free) )?(seq|sequence|id|value|val|number|num|no)?|auto increment|下一\p{Han}*)$`)
 
 	// limitName matches column names such as max_value. In a listing of database sequences, such a
 	// column is the upper limit, not the counter.
-	limitName   = regexp.MustCompile(`^max(imum)? ?val(ue)?$`)
-	settingName = regexp.MustCompile(`^((min|minimum|start) ?val(ue)?|increment( by)?|cycle( option)?)$`)
-	// clearName matches column names that almost always hold the last issued number.
-	clearName = regexp.MustCompile(`seq|counter|^(last|latest|cur)|序`)
-	// counterWord matches column names that might denote a counter. If an unrecognized numeric
-	// column matches, the user must say explicitly which column holds the counter.
-	counterWord = regexp.MustCompile(`\b(value|val|seq|sequence|counter|position|pos|offset|current|curr?|issued|serial)\b`)
+	limitName = regexp.MustCompile(`^max(imum)? ?val(ue)?$`)
+	// settingName matches the columns of a MariaDB sequence that are not its counter.
+	settingName = regexp.MustCompile(`^((minimum|maximum|start) value|cycle (option|count))$`)
+	// conversationName matches the names of a column of conversations, whose keys may be decimal without being uids.
+	conversationName = regexp.MustCompile(`(^| )(conversation|conv|room|chat|channel|group|session|topic|thread|stream|会话|群|群组|房间) ?(id)?$`)
 
 	wordLike = regexp.MustCompile(`^\pL[\pL\s_.()*-]*$`)
 	missing  = regexp.MustCompile(`(?i)^(null|nil|none|nan|na|inf|infinity)$`)
@@ -87,6 +86,8 @@ func (r record) named(choice string, want role) (columns []int) {
 	return columns
 }
 
+// chooseColumns finds the columns of the keys and the numbers. Without flags, it succeeds only if the table has just
+// two columns that can hold them, because the name of a further column does not prove that it is irrelevant.
 func (r *Reader) chooseColumns(first record) (err error) {
 	o := r.options
 	var used []int
@@ -96,83 +97,111 @@ func (r *Reader) chooseColumns(first record) (err error) {
 		}
 	}
 	r.wide = len(used) > 2
-	keys, values := r.candidates(o.KeyColumn, keyRole), r.candidates(o.ValueColumn, valueRole)
-	if o.ValueColumn != "" && o.KeyColumn == "" {
-		keys = without(keys, values)
-	} else if o.ValueColumn == "" {
-		values = without(values, keys)
+	if o.ValueColumn == "" && r.header.named("sequencename", keyRole) != nil && r.header.named("last_value", valueRole) != nil {
+		return errors.New("pg_sequences has no last_value for a sequence that was repositioned and not used since, which would " +
+			"restart at 1: use the query in docs/use/import-export.md, or pass --key-column sequencename --value-column last_value")
 	}
-	switch {
-	case len(used) == 2:
-		isText := func(column int) bool { return !numberLike.MatchString(first.at(column).text) }
-		named := func(column int, want role) bool { return roleOf(r.header.at(column).text) == want }
-		switch left, right := used[0], used[1]; {
-		case o.KeyColumn != "":
-		case o.ValueColumn != "" && len(values) == 1:
-			keys = without(used, values)
-		case named(left, valueRole) && named(right, keyRole), r.header.cells != nil && !isText(left) && isText(right) && !named(left, keyRole):
-			keys = used[1:]
-		case isText(left), !named(left, valueRole) && !named(left, otherRole) && !named(left, nextRole) && !named(right, keyRole):
-			keys = used[:1]
-		default:
-			keys = used
-		}
-		if rest := without(used, keys); o.ValueColumn == "" && len(rest) == 1 && roleOf(r.header.at(rest[0]).text) != otherRole {
-			values = rest
-		}
-	case o.KeyColumn == "" && len(keys) > 0 && normalize(r.header.at(keys[0]).text) == "id" && isPosition(first.at(keys[0]).text):
-		// A numeric "id" column may be just a row number. Treat text columns as possible keys too.
-		for _, i := range used {
-			if roleOf(r.header.at(i).text) == unknownRole && letter.MatchString(first.at(i).text) {
-				keys = append(keys, i)
-			}
-		}
+	// open has the columns that can still become the key or the number.
+	open := used
+	if r.wide {
+		open = slices.DeleteFunc(slices.Clone(used), func(i int) bool { return r.isIncidental(i, first) })
 	}
-	if r.key, err = r.single("key", keys, used); err != nil {
+	if o.ValueColumn != "" {
+		if r.value, err = r.single("value", r.candidates(o.ValueColumn, valueRole), used); err != nil {
+			return err
+		}
+		open = without(open, []int{r.value})
+	}
+	if r.key, err = r.single("key", r.possibleKeys(open, first), used); err != nil {
 		return err
 	}
 	if err := r.chooseMoreKeyColumns(used); err != nil {
 		return err
 	}
-	keys = append(keys, r.moreKeys...)
-	if r.key == 0 && r.header.at(0).text == keyHeader && r.header.at(1).text == fieldHeader && len(r.moreKeys) == 0 {
+	if r.key == 0 && r.startsWithKeyAndField() && len(r.moreKeys) == 0 {
 		r.field = 1
 	}
-	if o.KeysOnly {
+	keys := append([]int{r.key}, r.moreKeys...)
+	switch {
+	case o.KeysOnly:
+		return nil
+	case o.ValueColumn == "" && r.exported:
+		return r.inferValue(without(used[len(used)-1:], keys), used)
+	case o.ValueColumn == "":
+		return r.inferValue(without(open, keys), used)
+	case slices.Contains(keys, r.value):
+		return fmt.Errorf("%s cannot hold both the key and the number: check --key-column and --value-column", r.columnName(r.value))
+	}
+	return nil
+}
+
+func (r *Reader) startsWithKeyAndField() bool {
+	return r.header.at(0).text == keyHeader && r.header.at(1).text == fieldHeader
+}
+
+// isIncidental reports whether a column of a wide table is known to hold neither the keys nor the numbers. Such
+// columns are in the output of seqctl export and of the manual's queries, or only describe a counter.
+func (r *Reader) isIncidental(column int, first record) bool {
+	name := normalize(r.header.at(column).text)
+	switch {
+	case r.header.cells == nil:
+		return false
+	case name == "": // A data frame numbers its rows in an unnamed column.
+		return first.at(column).text == "0" || first.at(column).text == "1"
+	case settingName.MatchString(name):
+		return r.header.named(mariaDBNext, valueRole) != nil
+	case column == 1 && r.startsWithKeyAndField():
+		return true
+	}
+	return name == fingerprintHeader || name == "schemaname" || descriptiveName.MatchString(name)
+}
+
+// possibleKeys returns the columns that may hold the keys. Any result but a single column leaves them in doubt.
+func (r *Reader) possibleKeys(open []int, first record) []int {
+	switch o := r.options; {
+	case o.KeyColumn != "":
+		return r.candidates(o.KeyColumn, keyRole)
+	case o.ValueColumn != "" || len(open) > 2:
+		return open
+	case len(open) < 2:
 		return nil
 	}
-	values = without(values, keys)
-	if o.ValueColumn != "" {
-		r.value, err = r.single("value", values, used)
+	left, right := roleOf(r.header.at(open[0]).text), roleOf(r.header.at(open[1]).text)
+	leftIsText := !numberLike.MatchString(first.at(open[0]).text)
+	switch {
+	case left == keyRole && right != keyRole:
+		return open[:1]
+	case left == valueRole && right == keyRole:
+		return open[1:]
+	case !r.wide && right != keyRole && (left == unknownRole || left == valueRole && leftIsText):
+		return open[:1]
+	}
+	return open
+}
+
+// inferValue takes the only column that is left for the numbers, unless its name speaks against that.
+func (r *Reader) inferValue(open, used []int) (err error) {
+	hasRole := func(want role) func(int) bool {
+		return func(i int) bool { return roleOf(r.header.at(i).text) == want }
+	}
+	if len(open) == 1 {
+		isLimit := r.wide && limitName.MatchString(normalize(r.header.at(open[0]).text))
+		if isLimit || hasRole(otherRole)(open[0]) || hasRole(keyRole)(open[0]) {
+			open = nil
+		}
+	}
+	next := slices.IndexFunc(open, hasRole(nextRole))
+	if r.value, err = r.single("value", open, used); next < 0 {
+		name := normalize(r.header.at(r.value).text)
+		r.isNext = name == mariaDBNext
+		r.mayHoldIDs = name != "" && !r.ListsSegments() && (roleOf(name) == unknownRole || strings.HasSuffix(name, "id") && !strings.Contains(name, "seq"))
 		return err
 	}
-	values = r.possibleCounters(values, without(used, keys), first)
-	next := slices.IndexFunc(values, func(i int) bool { return roleOf(r.header.at(i).text) == nextRole })
-	if r.value, err = r.single("value", values, used); next < 0 {
-		r.isNext = err == nil && normalize(r.header.at(r.value).text) == mariaDBNext
-		return err
-	}
-	advice := fmt.Sprintf("if %.40q has the number to issue next, pass --next-column %d", r.header.at(values[next]).text, values[next]+1)
+	advice := fmt.Sprintf("if %.40q has the number to issue next, pass --next-column %d", r.header.at(open[next]).text, open[next]+1)
 	if err != nil {
 		return fmt.Errorf("%w; %s", err, advice)
 	}
 	return fmt.Errorf("line %d: %s; if it has the last issued number, pass --value-column %d", r.shape.number, advice, r.value+1)
-}
-
-// possibleCounters returns every column that could hold the counter, judging by its name and its
-// first value. More than one result means that the table is ambiguous.
-func (r *Reader) possibleCounters(named, columns []int, first record) []int {
-	name := func(i int) string { return normalize(r.header.at(i).text) }
-	if slices.ContainsFunc(columns, func(i int) bool { return settingName.MatchString(name(i)) }) {
-		named = slices.DeleteFunc(named, func(i int) bool { return limitName.MatchString(name(i)) })
-	}
-	vague := slices.ContainsFunc(named, func(i int) bool { return !clearName.MatchString(name(i)) && name(i) != mariaDBNext })
-	return slices.DeleteFunc(columns, func(i int) bool {
-		role, text := roleOf(r.header.at(i).text), first.at(i).text
-		numeric := text == "" || numberLike.MatchString(text) || missing.MatchString(text)
-		rival := len(named) > 0 && role == unknownRole && name(i) != "" && name(i) != fingerprintHeader && i != r.field && numeric && (vague || counterWord.MatchString(name(i)))
-		return !slices.Contains(named, i) && role != nextRole && !rival
-	})
 }
 
 func without(columns, drop []int) []int {

@@ -13,6 +13,7 @@ var foreignFormats = []struct {
 }{
 	{regexp.MustCompile(`^\s*(\[?\s*\{\s*"[^"]*"\s*:.*\}[,\]]?|\[|\{)\s*$`), "JSON", "convert it to CSV"},
 	{regexp.MustCompile(`^(-\[ RECORD \d+ \]|\*+ \d+\. row \*+)`), "one field per line", `export it without psql -x or mysql \G`},
+	{regexp.MustCompile(`^\x00?[^\x00]\x00[^\x00]\x00`), "UTF-16 without a byte-order mark", "pass --encoding utf-16le or utf-16be"},
 	{regexp.MustCompile(`^[┌╭]─`), "a drawn table", "export it as CSV"},
 }
 

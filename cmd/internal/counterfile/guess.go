@@ -13,26 +13,28 @@ const csvRemedy = "for CSV, pass --key-format text instead of escaped"
 
 // guessIn returns Row.Guess.
 func (r *Reader) guessIn(rec record) error {
-	err := r.guessAt(rec.at(r.key))
+	err := r.guessAt(rec, r.key)
 	for i := 0; i < len(r.moreKeys) && err == nil; i++ {
-		err = r.guessAt(rec.at(r.moreKeys[i]))
+		err = r.guessAt(rec, r.moreKeys[i])
 	}
 	if err == nil && r.HasFields() {
-		err = r.guessAt(rec.at(r.field))
+		err = r.guessAt(rec, r.field)
 	}
 	return err
 }
 
-func (r *Reader) guessAt(c cell) error {
+func (r *Reader) guessAt(rec record, column int) error {
 	const ifFromMySQL = "pass --key-format escaped for the output of mysql -B or COPY, and otherwise export CSV"
-	format := r.options.KeyFormat
+	c, format := rec.at(column), r.options.KeyFormat
 	// That is right for a spreadsheet's file, but the same bytes from mysql mean other keys.
 	tabsAsText := r.delimiter == "\t" && format == textKeys
 	switch {
-	case r.keepsBlanks():
+	case r.isFromMySQL():
 		return nil
-	case c.isPadded() && !r.isAlignment(c):
-		return fmt.Errorf("key %+.140q has blanks around it, and would be read as %+.140q: %s", c.written, c.text, r.blanksRemedy())
+	case !c.quoted && strings.HasPrefix(c.text, byteOrderMark):
+		return fmt.Errorf("key %+.140q begins with a byte-order mark: remove the marks from concatenated files, or put the key in quotes", c.text)
+	case r.options.Blanks == "" && c.isPadded() && !r.isAlignment(c) && !r.isSpacing(rec, column):
+		return fmt.Errorf("key %+.140q has blanks around it: %s", c.written, r.blanksRemedy())
 	case tabsAsText && !c.quoted && strings.Contains(c.text, `\`) && mysqlEscaped.MatchString(c.text):
 		return fmt.Errorf("key %#.140q may contain backslash escapes: %s", c.text, ifFromMySQL)
 	case r.delimiter == "\t" && c.quoted && r.quotesUnusual:
@@ -51,10 +53,20 @@ func (r *Reader) isAlignment(c cell) bool {
 	return r.aligned && onlySpaces && (!indented || c.text == "")
 }
 
-func (r *Reader) blanksRemedy() string {
-	const quoteAll = "export CSV with every key in quotes, as with PostgreSQL's FORCE_QUOTE"
-	if r.delimiter == "\t" {
-		return "pass --key-format escaped for the output of mysql -B or COPY, and otherwise " + quoteAll
+// isSpacing reports whether the spaces around a key are the style of a file that was typed by hand. They are if the
+// column's header or the row's number has a space on the same side, which no export writes.
+func (r *Reader) isSpacing(rec record, column int) bool {
+	c := rec.at(column)
+	explained := func(has func(text, space string) bool) bool {
+		return !has(c.written, " ") || has(r.header.at(column).written, " ") || has(rec.at(r.value).written, " ")
 	}
-	return quoteAll
+	return !r.aligned && strings.Trim(c.written, " ") == c.text && explained(strings.HasPrefix) && explained(strings.HasSuffix)
+}
+
+func (r *Reader) blanksRemedy() string {
+	const choice = "pass --blanks keep if they belong to the name, or --blanks trim"
+	if r.delimiter == "\t" {
+		return "pass --key-format escaped for the output of mysql -B or COPY; otherwise " + choice
+	}
+	return choice
 }

@@ -72,15 +72,15 @@ func TestExportedNamesAreReadExactlyOrReported(t *testing.T) {
 func TestGuessNamesTheKeyAndTheRemedy(t *testing.T) {
 	const aligned = " key | seq\n-----+----\n"
 	for _, c := range []struct{ text, format, key, remedy string }{
-		{"sales ,7\n", textKeys, `"sales "`, "FORCE_QUOTE"},
+		{"sales ,7\n", textKeys, `"sales "`, "--blanks keep"},
 		{"a\t1\nteam\u3000\t7\n", textKeys, `"team\u3000"`, "--key-format escaped"},
-		{"a,1\n\ufeffb,7\n", textKeys, `"\ufeffb"`, "FORCE_QUOTE"},
+		{"a,1\n\ufeffb,7\n", textKeys, `"\ufeffb"`, "concatenated"},
 		{"a\t1\n\rb\t7\n", "", `"\rb"`, "--key-format escaped"},
 		{`CORP\\ann` + "\t7\n", textKeys, `CORP\\ann`, "--key-format escaped"},
 		{`"a b",7` + "\n", escapedKeys, `"a b"`, "--key-format text"},
 		{"#HELP!\t7\n", "", "#HELP!", "--key-format escaped"},
 		{`\N` + "\t7\n", escapedKeys, `\N`, "remove it"},
-		{aligned + "  hr |   7\n", textKeys, "  hr ", "FORCE_QUOTE"},
+		{aligned + "  hr |   7\n", textKeys, "  hr ", "--blanks trim"},
 	} {
 		if _, err := readNames(c.text, c.format); !strings.Contains(fmt.Sprint(err), c.key) || !strings.Contains(fmt.Sprint(err), c.remedy) {
 			t.Errorf("%q: got %v, want %s and %s", c.text, err, c.key, c.remedy)
@@ -88,7 +88,7 @@ func TestGuessNamesTheKeyAndTheRemedy(t *testing.T) {
 	}
 	for text, format := range map[string]string{
 		aligned + " a   |   1\n   7 |   2\n": "", "a, 1\r\n\r\nb, 2\r\n": "", "a,1\r\rb,2\r": "", "a\t1\rb\t2\r": escapedKeys,
-		"\ufeffa,1\n\ufeffb,2\n": "", `CORP\ann` + "\t1\nb\t2\n": textKeys, "a\t1\r\nb\t2\r\n": escapedKeys,
+		"key , seq\na , 1\nb , 2\n": "", `CORP\ann` + "\t1\nb\t2\n": textKeys, "a\t1\r\nb\t2\r\n": escapedKeys,
 	} {
 		if names, err := readNames(text, format); err != nil || len(names) != 2 {
 			t.Errorf("%q is harmless, but gives %q, %v", text, names, err)
@@ -102,4 +102,10 @@ func TestQuotedCSVWithMySQLsKeyFormatNamesTheRightOne(t *testing.T) {
 	if !strings.Contains(fmt.Sprint(err), "pass --key-format text") {
 		t.Error(err)
 	}
+}
+
+func TestBlanksAreKeptOrTrimmedAsTheUserSays(t *testing.T) {
+	const text = "sales ,7\n\" hr\",4\n"
+	expectRows(t, text, Options{Blanks: keepBlanks}, "sales =7  hr=4")
+	expectRows(t, text, Options{Blanks: trimBlanks}, "sales=7  hr=4")
 }

@@ -134,8 +134,7 @@ func (r *Reader) holdsUIDs(records []record) bool {
 // HasUIDs reports whether the header says that the keys are uids.
 func (r *Reader) HasUIDs() bool { return r.uids }
 
-// ListsPostgresSequences reports whether the table is PostgreSQL's view pg_sequences, which has no
-// number for a sequence that was repositioned and not used since.
-func (r *Reader) ListsPostgresSequences() bool {
-	return r.header.at(r.key).text == "sequencename" && r.header.at(r.value).text == "last_value"
+// HasConversations reports whether the header says that the keys are conversations.
+func (r *Reader) HasConversations() bool {
+	return conversationName.MatchString(normalize(r.header.at(r.key).text))
 }

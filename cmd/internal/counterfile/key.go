@@ -15,6 +15,12 @@ const (
 	escapedKeys = "escaped"
 )
 
+// Options.Blanks accepts these values.
+const (
+	keepBlanks = "keep"
+	trimBlanks = "trim"
+)
+
 var (
 	// reformatted matches an integer ID that a spreadsheet or data frame has reformatted, such as
 	// 42.0 or 1.2E+15.
@@ -47,8 +53,13 @@ func (r *Reader) LiteralFlag() string {
 	return "--key-format text"
 }
 
-// keepsBlanks reports whether the file is from a tool that neither pads nor quotes its keys.
-func (r *Reader) keepsBlanks() bool { return r.options.KeyFormat == escapedKeys && r.delimiter == "\t" }
+// keepsBlanks reports whether the user has said so, or the file is from a tool that neither pads nor quotes its keys.
+func (r *Reader) keepsBlanks() bool {
+	o := &r.options
+	return o.Blanks == keepBlanks || o.Blanks == "" && r.isFromMySQL()
+}
+
+func (r *Reader) isFromMySQL() bool { return r.options.KeyFormat == escapedKeys && r.delimiter == "\t" }
 
 // isPlain reports whether a key is all digits or starts with a lowercase letter. Such a key matches
 // neither reformatted nor artifact, which would take a fifth of the time to read a file.
@@ -76,7 +87,7 @@ func isDamage(r rune) bool {
 // altered. Importing it would advance the wrong counter, and leave the right one to restart at 1.
 func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 	key, format := c.text, r.options.KeyFormat
-	if r.keepsBlanks() {
+	if r.keepsBlanks() && !c.quoted {
 		key = c.written
 	}
 	plain := isPlain(key)

@@ -16,7 +16,7 @@ var (
 	delimiterNames = map[string]string{",": "comma", "\t": "tab", ";": "semicolon", "|": "pipe"}
 
 	// bareHeader matches a line of column names as a database writes it, and captures the delimiter.
-	bareHeader = regexp.MustCompile(`^\x{feff}?\w+([,\t])\w+\r?\n$`)
+	bareHeader = regexp.MustCompile(`^\w+([,\t])\w+\r?\n$`)
 
 	errNoRows = errors.New("there are no data rows")
 )
@@ -174,7 +174,7 @@ func (r *Reader) columnName(i int) string {
 	return fmt.Sprintf("column %d", i+1)
 }
 
-// Describe returns a summary of the detected encoding, delimiter and columns.
+// Describe returns a summary of the detected delimiter and columns.
 func (r *Reader) Describe() string {
 	keys := r.columnName(r.key)
 	for _, i := range r.moreKeys {
@@ -184,7 +184,7 @@ func (r *Reader) Describe() string {
 	if r.header.cells != nil {
 		header = fmt.Sprintf("header on line %d", r.header.number)
 	}
-	text := fmt.Sprintf("%s, %s-separated, %s; keys in %s, numbers in %s", r.encoding, delimiterNames[r.delimiter], header, keys, r.columnName(r.value))
+	text := fmt.Sprintf("%s-separated, %s; keys in %s, numbers in %s", delimiterNames[r.delimiter], header, keys, r.columnName(r.value))
 	if r.isNext {
 		text += ", read as the next numbers to issue"
 	}

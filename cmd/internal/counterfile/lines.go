@@ -10,6 +10,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/htmlindex"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // MaxRowBytes limits a line, and a row that spans several lines.
@@ -20,33 +22,22 @@ const (
 	byteOrderMark  = "\ufeff"
 )
 
-// decode converts the input to UTF-8 and returns the name of its encoding. A byte-order mark
-// overrides the requested encoding.
-func decode(in io.Reader, name string) (io.Reader, string, error) {
-	b := bufio.NewReader(in)
-	peeked, err := b.Peek(4)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, "", err
+// decode converts the input to UTF-8. A byte-order mark overrides the requested encoding.
+func decode(in io.Reader, name string) (io.Reader, error) {
+	// UTF-8 passes unchanged, because its decoder would replace the invalid bytes that lines must report.
+	var decoder transform.Transformer = transform.Nop
+	switch name {
+	case binaryEncoding:
+		return in, nil
+	case "":
+	default:
+		enc, err := htmlindex.Get(name)
+		if err != nil {
+			return nil, err
+		}
+		decoder = enc.NewDecoder()
 	}
-	switch head := string(peeked); {
-	case name == binaryEncoding:
-		return b, name, nil
-	case head == "PK\x03\x04", head == "\xd0\xcf\x11\xe0", strings.HasPrefix(head, "\x1f\x8b"):
-		return nil, "", errors.New("this is a workbook or an archive: save it as CSV, or unpack it")
-	case head == "\xff\xfe\x00\x00", head == "\x00\x00\xfe\xff":
-		return nil, "", errors.New("UTF-32 is not supported: save the file as UTF-8")
-	case strings.HasPrefix(head, "\xff\xfe"), name == "" && len(head) == 4 && head[1] == 0 && head[3] == 0:
-		name = "utf-16le"
-	case strings.HasPrefix(head, "\xfe\xff"), name == "" && len(head) == 4 && head[0] == 0 && head[2] == 0:
-		name = "utf-16be"
-	case strings.HasPrefix(head, byteOrderMark), name == "":
-		return b, "utf-8", nil
-	}
-	enc, err := htmlindex.Get(name)
-	if err != nil {
-		return nil, "", err
-	}
-	return enc.NewDecoder().Reader(b), name, nil
+	return transform.NewReader(in, unicode.BOMOverride(decoder)), nil
 }
 
 // line is a physical line, including its line ending.
@@ -63,8 +54,8 @@ type lines struct {
 	binary  bool
 	count   int
 	err     error
-	// beganWithMark is true if the first line starts with a byte-order mark.
-	beganWithMark bool
+	// latest is the line that next has returned last.
+	latest line
 }
 
 const bufferBytes = 64 << 10
@@ -103,9 +94,8 @@ func splitLine(data []byte, atEOF bool) (int, []byte, error) {
 
 func (l *lines) next() (line, bool) {
 	if len(l.pending) > 0 {
-		first := l.pending[0]
-		l.pending = l.pending[1:]
-		return first, true
+		l.latest, l.pending = l.pending[0], l.pending[1:]
+		return l.latest, true
 	}
 	if l.scanner == nil || l.err != nil {
 		return line{}, false
@@ -118,13 +108,12 @@ func (l *lines) next() (line, bool) {
 		return line{}, false
 	}
 	if !l.binary && !utf8.Valid(l.scanner.Bytes()) {
-		l.err = fmt.Errorf("line %d is not valid UTF-8: pass --encoding, such as gbk, windows-1252, or binary for raw bytes", l.count)
+		l.err = fmt.Errorf("line %d is not valid UTF-8: pass --encoding, such as gbk, windows-1252, or binary for raw bytes; "+
+			"save a workbook as CSV, and unpack an archive", l.count)
 		return line{}, false
 	}
-	if l.count == 1 {
-		l.beganWithMark = bytes.HasPrefix(l.scanner.Bytes(), []byte(byteOrderMark))
-	}
-	return line{l.count, l.scanner.Text()}, true
+	l.latest = line{l.count, l.scanner.Text()}
+	return l.latest, true
 }
 
 func (l *lines) peek() []line {

@@ -29,8 +29,10 @@ type Options struct {
 	// issued. It replaces ValueColumn.
 	NextColumn             string
 	KeyFormat, DecimalMark string
-	SkipLines              uint
-	NoQuotes, RoundUp      bool
+	// Blanks says whether the blanks around an unquoted key belong to it.
+	Blanks            string
+	SkipLines         uint
+	NoQuotes, RoundUp bool
 	// KeysOnly reads a list of keys without numbers. Each line is one key, unless KeyColumn is set.
 	KeysOnly bool
 }
@@ -49,6 +51,8 @@ func (o Options) Check() error {
 		return fmt.Errorf("--delimiter %q: want comma, tab, semicolon or pipe", o.Delimiter)
 	case !slices.Contains([]string{"", textKeys, integerKeys, escapedKeys}, o.KeyFormat):
 		return fmt.Errorf("--key-format %q: want text, integer or escaped", o.KeyFormat)
+	case !slices.Contains([]string{"", keepBlanks, trimBlanks}, o.Blanks):
+		return fmt.Errorf("--blanks %q: want keep or trim", o.Blanks)
 	case o.DecimalMark != "" && notations[o.DecimalMark] == nil:
 		return fmt.Errorf(`--decimal-mark %q: want "." or ","`, o.DecimalMark)
 	}
@@ -85,9 +89,8 @@ type Row struct {
 
 // Reader reads the rows of a file.
 type Reader struct {
-	options  Options
-	encoding string
-	lines    *lines
+	options Options
+	lines   *lines
 	dialect
 
 	titles []line
@@ -107,16 +110,20 @@ type Reader struct {
 	wide, exported, quotesUnusual bool
 	// isNext is true if the value column holds the next number to issue.
 	isNext bool
+	// mayHoldIDs is true if the value column was inferred, and its name also fits IDs or times.
+	mayHoldIDs bool
 	// aligned is true if the table has horizontal rules, as printed by psql.
 	aligned bool
 
 	padded bool
-	sum    int64
+	// unterminated is true if the latest row has no line break.
+	unterminated bool
+	sum          int64
 }
 
 // NewReader detects the layout from the first lines.
 func NewReader(in io.Reader, o Options) (*Reader, error) {
-	text, encoding, err := decode(in, o.Encoding)
+	text, err := decode(in, o.Encoding)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +131,7 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 	if o.KeyFormat == escapedKeys {
 		split = splitAtLineFeed
 	}
-	r := &Reader{options: o, encoding: encoding, lines: newLines(text, encoding == binaryEncoding, split), field: -1, value: -1}
+	r := &Reader{options: o, lines: newLines(text, o.Encoding == binaryEncoding, split), field: -1, value: -1}
 	r.options.ValueColumn, r.isNext = cmp.Or(o.NextColumn, o.ValueColumn), o.NextColumn != ""
 	r.dialect = dialect{"\n", !o.NoQuotes && o.KeyFormat != escapedKeys, o.KeysOnly}
 	for range o.SkipLines {
@@ -133,7 +140,7 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 		}
 	}
 	head := r.lines.peek()
-	if r.isList() && len(head) > 0 && strings.TrimSpace(strings.TrimPrefix(head[0].text, byteOrderMark)) == keyHeader+","+fieldHeader {
+	if r.isList() && len(head) > 0 && strings.TrimSpace(head[0].text) == keyHeader+","+fieldHeader {
 		r.options.KeyColumn = keyHeader
 	}
 	if r.lines.err != nil || r.isList() {
@@ -177,6 +184,8 @@ func (r *Reader) Each(visit func(Row) error) error {
 		default:
 			row, err = r.parse(rec)
 			rows++
+			end := r.lines.latest.text
+			r.unterminated = !strings.HasSuffix(end, "\n") && !strings.HasSuffix(end, "\r")
 		}
 		row.Line, row.Err, empty = rec.number, err, nil
 		row.Bytes = len(rec.text) + len(row.Key) + len(row.Field) // Quoted cells can span further lines.
@@ -186,6 +195,13 @@ func (r *Reader) Each(visit func(Row) error) error {
 	}
 	return cmp.Or(r.lines.err, empty)
 }
+
+// leastLikeID is below every Unix time and Snowflake ID of recent decades, and above nearly all counters.
+const leastLikeID = 1_000_000_000
+
+// EndsWithinRow reports whether the last row lacks its line break, as it does if the export broke off. It is valid
+// after Each.
+func (r *Reader) EndsWithinRow() bool { return r.unterminated }
 
 var totalLabel = regexp.MustCompile(`(?i)^((grand )?totals?|sum|合计|总计):?$`)
 
@@ -254,6 +270,10 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 		}
 		return row, fmt.Errorf("key %.60q has %.40q, which %w", cmp.Or(row.Key, row.Fingerprint), value.text, err)
 	}
+	if r.mayHoldIDs && row.Number >= leastLikeID {
+		return row, fmt.Errorf("key %.60q has %d in %s, which looks like an ID or a time: if it is the last issued number, pass --value-column %d",
+			row.Key, row.Number, r.columnName(r.value), r.value+1)
+	}
 	if r.sum > 0 && row.Number == r.sum && totalLabel.MatchString(row.Key) && !r.options.TakesKeysLiterally() && !(exported && key.quoted) {
 		return row, fmt.Errorf("%q is the sum of the rows above: remove it, or if it is a key, pass %s", row.Key, r.LiteralFlag())
 	}
@@ -272,8 +292,9 @@ func (r *Reader) hasStrayCell(rec record) bool {
 	return false
 }
 
-// IsAligned reports whether the table is padded for display, which hides any spaces at the end of a key.
-func (r *Reader) IsAligned() bool { return r.aligned }
+// HidesBlanks reports whether the table is padded for display, which hides any spaces at the end of a key, and the
+// user has not said how to read them. It is valid after Each.
+func (r *Reader) HidesBlanks() bool { return (r.aligned || r.padded) && r.options.Blanks == "" }
 
 // IsExport reports whether the table has the header that seqctl export writes.
 func (r *Reader) IsExport() bool { return r.exported }

@@ -46,7 +46,7 @@ var equivalentFiles = []string{
 	"\ufeffa,1200\r\nb,7\r\n",
 	"a,1200\rb,7\r",
 	"\xff\xfe" + strings.Join(strings.Split("a\t1200\r\nb\t7", ""), "\x00") + "\x00",
-	"\x00" + strings.Join(strings.Split("a,1200\nb,7", ""), "\x00"),
+	"\xfe\xff\x00" + strings.Join(strings.Split("a,1200\nb,7", ""), "\x00"),
 	"sep=;\nKey;Max Seq\na;1 200,00\nb;7\n;\n",
 	" a | 1200 \n\n  \n b\u00a0| 7",
 	"Counters of June\nExported,2026-06-01\n\nkey,max_seq\na,1200.0\nb,7.0\n,\n",
@@ -57,13 +57,12 @@ var equivalentFiles = []string{
 	"seq,slug\n1200,a\n7,b\n",
 	"biz_tag,max_id,step,description\na,1200,2000,x\nb,7,2000,\n",
 	"biz_tag,max_id,step,description\na,1200,2000,\nb,7,2000,x\n",
-	"conversation_id,type,max_seq\na,1,1200\nb,2,7\n",
 	"name,max_value\na,1200\nb,7\n",
 	"slug,last_id\na,1200\nb,7\n",
 	"room,position\na,1200\nb,7\n",
 	"会话ID,最大序号\na,1200\nb,7\n",
 	"\"key\", \"seq\",\n\"a\", \"1,200.00\",\n\"b\", \"7\",\n",
-	"\ufeffkey,seq\na,1.200000e+03\n\ufeffkey,seq\nb,7\n",
+	"\ufeffkey,seq\na,1.200000e+03\nkey,seq\nb,7\n",
 	"```\n| key | seq |\n|---|--:|\n| a | 1200 |\n| b | 7 |\n```\n",
 }
 
@@ -98,11 +97,16 @@ func TestReadsDatabaseSequenceListings(t *testing.T) {
 		}
 		return string(text)
 	}
-	expectRows(t, read("pg_sequences.txt"), Options{}, "invoices=1200 orders=20")
-	expectRows(t, read("pg_sequences.csv"), Options{}, "invoices=1200 orders=20")
+	view := Options{KeyColumn: "sequencename", ValueColumn: "last_value"}
+	expectRows(t, read("pg_sequences.txt"), view, "invoices=1200 orders=20")
+	expectRows(t, read("pg_sequences.csv"), view, "invoices=1200 orders=20")
+	expectRows(t, "schemaname,name,last_value\npublic,invoices,1200\n", Options{}, "invoices=1200")
+	if rows, err := readAll(strings.NewReader(read("pg_sequences-unused.txt")), view); !strings.Contains(fmt.Sprint(err), `line 5: key "unused"`) {
+		t.Errorf("a sequence without a number: got %v, %v", rows, err)
+	}
 	expectRows(t, read("mariadb-B.txt"), Options{}, "invoices=1000 orders=2")
 	expectRows(t, read("mariadb-t.txt"), Options{}, "invoices=1000 orders=2")
-	for name, want := range map[string]string{"pg_sequences-unused.txt": `line 5: key "unused"`, "mariadb-unnamed.txt": "which column has the key"} {
+	for name, want := range map[string]string{"pg_sequences-unused.txt": "would restart at 1", "mariadb-unnamed.txt": "which column has the key"} {
 		if rows, err := readAll(strings.NewReader(read(name)), Options{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, %v; want %q", name, rows, err, want)
 		}
@@ -180,26 +184,35 @@ var ambiguousFiles = []struct {
 	{"a|1\n\"b|2\nc\"|3", 2, "--no-quotes", Options{NoQuotes: true}, `a=1 "b=2 c"=3`},
 	{"a,1\n\xc8\xba\xc1\xc4,5", 2, "--encoding", Options{Encoding: "gbk"}, "a=1 群聊=5"},
 	{"a;1,200", 1, "--delimiter", Options{Delimiter: "comma"}, "a;1=200"},
-	{"id,conversation_id,seq\n1,a,5", 1, "--key-column", Options{KeyColumn: "Conversation ID"}, "a=5"},
-	{"id,biz_type,begin_id,max_id\n1,a,1,5", 1, `2 "biz_type"`, Options{KeyColumn: "biz_type"}, "a=5"},
-	{"id,slug,seq\n1,a,5", 1, "--key-column", Options{KeyColumn: "slug"}, "a=5"},
-	{"user_id,group_id\n1,5", 1, "--key-column", Options{KeyColumn: "1"}, "1=5"},
-	{"account,message_id\n1,5", 1, "--key-column", Options{KeyColumn: "account"}, "1=5"},
+	{"id,conversation_id,seq\n1,a,5", 1, "--key-column", Options{KeyColumn: "Conversation ID", ValueColumn: "seq"}, "a=5"},
+	{"id,biz_type,begin_id,max_id\n1,a,1,5", 1, `2 "biz_type"`, Options{KeyColumn: "biz_type", ValueColumn: "max_id"}, "a=5"},
+	{"id,slug,seq\n1,a,5", 1, "--key-column", Options{KeyColumn: "slug", ValueColumn: "3"}, "a=5"},
+	{"user_id,group_id\n1,5", 1, "--key-column", Options{ValueColumn: "2"}, "1=5"},
+	{"account,message_id\n1,5", 1, "--key-column", Options{ValueColumn: "message_id"}, "1=5"},
 	{"max_seq,min_seq\n5,1", 1, "--key-column", Options{KeyColumn: "min_seq"}, "1=5"},
 	{"5,a", 1, "--key-column 2", Options{KeyColumn: "2"}, "a=5"},
-	{"key,seq,max_seq\na,1,5", 1, "--value-column", Options{ValueColumn: "max_seq"}, "a=5"},
-	{"name,next_value,max_value\na,58,999999", 1, "--next-column 2", Options{NextColumn: "next_value"}, "a=57"},
-	{"name,nextval,max_value\na,58,999999", 1, "--next-column 2", Options{NextColumn: "2"}, "a=57"},
-	{"name,max_value,next_id\na,999999,1", 1, "--next-column 3", Options{NextColumn: "next_id"}, "a=0"},
-	{"name,next_number,min_value,max_value\na,58,1,999999", 1, "--next-column 2", Options{NextColumn: "2"}, "a=57"},
+	{"key,seq,max_seq\na,1,5", 1, "--value-column", Options{KeyColumn: "1", ValueColumn: "max_seq"}, "a=5"},
+	{"name,next_value,max_value\na,58,999999", 1, "--key-column", Options{KeyColumn: "1", NextColumn: "next_value"}, "a=57"},
+	{"name,nextval,max_value\na,58,999999", 1, "--key-column", Options{KeyColumn: "1", NextColumn: "2"}, "a=57"},
+	{"name,max_value,next_id\na,999999,1", 1, "--key-column", Options{KeyColumn: "1", NextColumn: "next_id"}, "a=0"},
+	{"name,next_number,min_value,max_value\na,58,1,999999", 1, "--key-column", Options{KeyColumn: "1", NextColumn: "2"}, "a=57"},
 	{"sequence_name,next_val\na,58", 1, "--value-column 2", Options{ValueColumn: "next_val"}, "a=58"},
 	{"TABLE_NAME\tAUTO_INCREMENT\na\t58", 1, "--next-column 2", Options{NextColumn: "auto_increment"}, "a=57"},
-	{"name,now_value,max_value\na,57,999999", 1, "--value-column", Options{ValueColumn: "2"}, "a=57"},
-	{"name,stand,max_value\na,57,999999", 1, "--value-column", Options{ValueColumn: "stand"}, "a=57"},
-	{"name,position,max_seq\na,57,999999", 1, "--value-column", Options{ValueColumn: "2"}, "a=57"},
+	{"name,now_value,max_value\na,57,999999", 1, "--value-column", Options{KeyColumn: "1", ValueColumn: "2"}, "a=57"},
+	{"name,stand,max_value\na,57,999999", 1, "--value-column", Options{KeyColumn: "1", ValueColumn: "stand"}, "a=57"},
+	{"name,position,max_seq\na,57,999999", 1, "--value-column", Options{KeyColumn: "1", ValueColumn: "2"}, "a=57"},
 	{"name,min_value,max_value\na,1,999999", 1, "--value-column", Options{ValueColumn: "3"}, "a=999999"},
 	{"key,min_seq\na,5", 1, "--value-column", Options{ValueColumn: "2"}, "a=5"},
 	{"key,member_count\na,5", 1, "--value-column", Options{ValueColumn: "2"}, "a=5"},
+	{"slug,owner_id,last_seq\na,7001,5", 1, "--key-column", Options{KeyColumn: "slug", ValueColumn: "last_seq"}, "a=5"},
+	{"conversation_id,last_message_id,message_count\na,99,5", 1, "--value-column", Options{KeyColumn: "1", ValueColumn: "3"}, "a=5"},
+	{"max_seq,updated_at\n5,2026-03-01", 1, "--key-column", Options{KeyColumn: "2"}, "2026-03-01=5"},
+	{"max_seq,status\n5,open", 1, "--key-column", Options{KeyColumn: "2"}, "open=5"},
+	{"room,owner_id\na,5", 1, "--value-column", Options{ValueColumn: "2"}, "a=5"},
+	{",id,seq\na,7,5", 1, "--key-column", Options{KeyColumn: "1", ValueColumn: "3"}, "a=5"},
+	{"room,last_message_id\na,1834412345678901248", 2, "--value-column 2", Options{ValueColumn: "2"}, "a=1834412345678901248"},
+	{"room,seen\na,1798761600", 2, "--value-column 2", Options{ValueColumn: "2"}, "a=1798761600"},
+	{"a\x00,\x005\x00", 1, "--encoding", Options{Encoding: "utf-16le"}, "a=5"},
 	{"a,1,5", 1, "--value-column", Options{KeyColumn: "1", ValueColumn: "3"}, "a=5"},
 	{"foo,bar\na,5", 1, "--skip-lines 1", Options{SkipLines: 1}, "a=5"},
 	{"Rows,1\nkey,seq\na,5", 1, "--skip-lines 1", Options{SkipLines: 1}, "a=5"},
@@ -230,7 +243,7 @@ func TestErrorForMalformedRowNamesItsCause(t *testing.T) {
 
 func TestInvalidRowsCauseErrorInsteadOfBeingSkipped(t *testing.T) {
 	for text, want := range map[string]string{
-		"": "no data rows", "key,seq\n": "no data rows", "PK\x03\x04": "workbook",
+		"": "no data rows", "key,seq\n": "no data rows", "PK\x03\x04\x9c": "workbook",
 		"a,12OO\nb,1": "line 1", "user,NULL\nb,1": "line 1", "a,\nb,1": "line 1", "a\nb,1": "line 1", "a 5\nb,1": "line 1",
 		"room b,\nb,1": "line 1", "a;5\nb,1\nc,1": "line 1", "a,-1": "line 1", "a,1.5": "line 1", "a,9223372036854775808": "line 1",
 		"a;5\nkey,seq\nb,1": "line 1", "a,5\nkey,min_seq,seq\nb,1,2": "line 1",

@@ -80,12 +80,6 @@ func (d dialect) next(l *lines) (record, bool) {
 		if !ok {
 			return record{}, false
 		}
-		var mark string
-		if rest, marked := strings.CutPrefix(ln.text, byteOrderMark); marked { // concatenated files have several
-			if ln.text = rest; ln.number > 1 && !l.beganWithMark {
-				mark = byteOrderMark
-			}
-		}
 		if d.delimiter != "\n" && mayBeDecoration(ln.text) {
 			if ruleLine.MatchString(ln.text) || frameLine.MatchString(ln.text) {
 				continue
@@ -99,11 +93,11 @@ func (d dialect) next(l *lines) (record, bool) {
 				returns = "" // They are this file's line endings.
 			}
 			if r.err == nil { // What was skipped may be the start of a key.
-				r.cells[0].written = returns + mark + r.cells[0].written
+				r.cells[0].written = returns + r.cells[0].written
 			}
 			return r, l.err == nil
 		}
-		if returns += mark + ln.text; !strings.HasSuffix(returns, "\r") || len(returns) > rediskey.MaxBytes {
+		if returns += ln.text; !strings.HasSuffix(returns, "\r") || len(returns) > rediskey.MaxBytes {
 			returns = ""
 		}
 	}

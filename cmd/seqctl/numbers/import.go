@@ -20,7 +20,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/ids"
 	"github.com/seqsvr/seqsvr/internal/jumps"
-	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -34,16 +33,14 @@ type importing struct {
 	redis                                      redisInput
 	keys                                       keyMap
 	dry, yes, skipInvalid, ifMissing, ignoreDB bool
-	mergeRepeated, force, segments             bool
+	mergeRepeated, force, segments, complete   bool
+	// flags tells the options that the user has given from their defaults.
+	flags *pflag.FlagSet
 
 	raiser              *Raiser
 	firstRejection      error
-	warnedOfPadding     bool
 	warnedOfFingerprint bool
-	// guessed counts the names that the file leaves in doubt, and firstGuess explains the first of them.
-	guessed    uint64
-	firstGuess error
-	spool      spool.Spool
+	spool               spool.Spool
 	// known holds the cluster's spaces, and spaces a summary for each that has input.
 	known  []terms.Space
 	spaces map[string]*spaceSummary
@@ -66,6 +63,8 @@ type spaceSummary struct {
 	count   int
 	samples []counterfile.Row
 	largest counterfile.Row
+	// hasFingerprint is true if a row names the space itself.
+	hasFingerprint bool
 }
 
 func ImportCommand(a *app.App) *cobra.Command {
@@ -82,8 +81,9 @@ are never lowered, so an import can be repeated. Take a backup afterwards.
 Rows with the same key get the highest number, unless another column tells them apart.
 To outlast a failover, a write is retried for a minute, or for --timeout if that is longer.
 
-Keys belong to --space. Without it, a decimal key is a uid and any other key is a name
-in the space conv; with --redis or --db, keys map as they do on the Redis port.
+Keys belong to --space. Without it, decimal keys are uids and other keys are names in
+the space conv; with --redis or --db, keys map as they do on the Redis port. If a space,
+column, name or number is in doubt, nothing is imported, and the error names a flag.
 Passwords come from the URL, REDIS_PASSWORD and REDIS_SENTINEL_PASSWORD.
 The exit status is 1 if anything was rejected or there was nothing to import.`,
 		Example: `  seqctl --space chat import counters.csv --dry-run
@@ -112,6 +112,7 @@ The exit status is 1 if anything was rejected or there was nothing to import.`,
 	im.file.DeclareNumberFlags(&fileFlags)
 	fileFlags.BoolVar(&im.mergeRepeated, "merge-repeated", false, "treat rows with the same key as one counter, even if they differ in other columns")
 	fileFlags.BoolVar(&im.segments, "segments", false, "the keys are names of segment ID generators, as in Leaf's table: start each above its number")
+	fileFlags.BoolVar(&im.complete, "complete", false, "the input is complete although its last row has no line break")
 	im.redis.declare(&redisFlags)
 	redisFlags.BoolVar(&im.ignoreDB, "ignore-db", false, "map Redis keys like those of a file, because no client will SELECT their database")
 	fs := c.Flags()
@@ -134,6 +135,7 @@ func (im *importing) fromRedis() bool { return im.redis.address != "" }
 
 func (im *importing) run(c *cobra.Command, args []string) error {
 	ctx, fs := c.Context(), c.Flags()
+	im.flags = fs
 	read := im.redis.read
 	if im.fromRedis() {
 		if err := im.redis.configure(fs, &im.keys.db); err != nil {
@@ -149,6 +151,7 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 			return err
 		}
 		defer in.Close()
+		im.complete = im.complete || isSavedWhole(c, args[0])
 		read = func(_ context.Context, visit func(counterfile.Row) error) (string, error) {
 			return im.readFile(in, inputName(args[0]), visit)
 		}
@@ -177,8 +180,10 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 	if err == nil {
 		im.describe(description)
 		im.warnOfSharedSpaces()
-		im.warnOfChat()
 		err = im.checkInput()
+	}
+	if err == nil {
+		err = im.checkSpaces()
 	}
 	if err == nil {
 		err = im.checkJumps(ctx)
@@ -202,17 +207,16 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 
 func (im *importing) readFile(in io.Reader, name string, visit func(counterfile.Row) error) (string, error) {
 	r, err := counterfile.NewReader(in, im.file)
-	if err == nil {
+	switch {
+	case err != nil:
+	case r.ListsSegments() && !im.flags.Changed("segments"):
+		err = errors.New("this looks like the table of a segment ID service: pass --segments to seed those generators, " +
+			"or --segments=false for plain counters")
+	default:
 		im.table = r
-		if r.ListsPostgresSequences() {
-			warn(im.App, "pg_sequences has no last_value for a sequence that was repositioned and not used since, which would restart at 1: "+
-				"use the query in docs/use/import-export.md")
+		if err = pipelined(r.Each, visit); err == nil && r.EndsWithinRow() && !im.complete {
+			err = errors.New("the last row has no line break, so its number may be cut off: export it again, or add the line break, or pass --complete")
 		}
-		if r.ListsSegments() && !im.segments {
-			warn(im.App, "this looks like the table of a segment ID service, but the import sets plain counters, and segment IDs "+
-				"under these names would start at 1: pass --segments to seed those generators")
-		}
-		err = pipelined(r.Each, visit)
 	}
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", name, err)
@@ -231,22 +235,20 @@ func (im *importing) add(row counterfile.Row) error {
 	if err == nil && im.expectsUIDs() && !im.segments {
 		err = im.keys.checkUID(row, key, im.table.LiteralFlag())
 	}
+	if err == nil {
+		err = im.checkName(row, key)
+	}
 	if err != nil {
 		im.reject(row, err)
 		return nil
 	}
 	if space := im.keys.servedElsewhere(row, key); space != "" {
 		conflict := fmt.Sprintf("Redis clients of database %d would restart %s, because they count it in space %s", im.keys.db, rowName(row), space)
-		if im.keys.db != 0 {
-			return fmt.Errorf("%s: omit --space, change redis_databases, or pass --ignore-db if there are no such clients", conflict)
+		if im.keys.byDatabase {
+			return fmt.Errorf("%s: omit --space, or change redis_databases; if there are no such clients, pass --ignore-db, or for a file omit --db", conflict)
 		}
 		warn(im.App, "%s", conflict)
 		im.keys.served = nil
-	}
-	if !im.warnedOfPadding && !im.fromRedis() && im.keys.isPaddedUID(row, key) {
-		im.warnedOfPadding = true
-		warn(im.App, "line %d: %s has leading zeros, so it is a name in space %s, as on the Redis port: if it is a uid, pass --space %s",
-			row.Line, rowName(row), key.Space(), im.keys.target.UIDs.Name)
 	}
 	s := im.spaces[key.Space()]
 	if s == nil {
@@ -257,11 +259,7 @@ func (im *importing) add(row counterfile.Row) error {
 		s = &spaceSummary{space: im.known[i], largest: row}
 		im.spaces[key.Space()] = s
 	}
-	if row.Guess != nil && s.space.Kind == terms.KindName {
-		if im.guessed++; im.guessed == 1 {
-			im.firstGuess = fmt.Errorf("line %d: %w", row.Line, row.Guess)
-		}
-	}
+	s.hasFingerprint = s.hasFingerprint || row.Fingerprint != ""
 	if s.count++; s.count <= sampleRows {
 		s.samples = append(s.samples, row)
 	}
@@ -326,12 +324,6 @@ func (im *importing) describe(source string) {
 			warn(im.App, "%d nearly exhausts key %s", s.largest.Number, rowName(s.largest))
 		}
 	}
-	if im.guessed > 0 {
-		warn(im.App, "%d keys may be imported under another name; for example, %v", im.guessed, im.firstGuess)
-	}
-	if len(im.spaces) > 1 && !im.fromRedis() && im.file.KeyFormat == "" {
-		warn(im.App, "the keys are partly uids and partly names: pass --space if they are all of one kind, and otherwise %s", im.table.LiteralFlag())
-	}
 }
 
 // checkInput refuses a file with invalid rows, since they suggest that the others were misread too.
@@ -344,18 +336,6 @@ func (im *importing) checkInput() error {
 		return fmt.Errorf("%w (%d of %d rows are invalid; --skip-invalid imports the others)", im.firstRejection, rejected, rejected+im.spool.Count)
 	}
 	return im.countRepeats()
-}
-
-func (im *importing) warnOfChat() {
-	names := im.keys.target.Names
-	if im.keys.spaceGiven || im.segments || names == nil || im.spaces[names.Name] == nil {
-		return
-	}
-	remedy := "pass --space chat"
-	if im.keys.byDatabase {
-		remedy = rediskey.MapToChat(im.keys.db) + ", and import again"
-	}
-	rediskey.WarnIfChatIsPassedOver(im.Err, im.known, names.Name, remedy)
 }
 
 // warnOfOldNodes warns if a Set runs an old version that records imported numbers as gaps. It

@@ -33,7 +33,7 @@ func TestAdviceOfImportAndCutover(t *testing.T) {
 		"ImportPassesOverChat": func(n *network) {
 			n.startOldRedis()
 			node, command := n.serve(withChat), ctlAt(1)+"import --redis 10.0.0.5:6379"
-			remap(n, node, n.run(command, "and import again"))
+			remap(n, node, n.advice(command, ".*and import again"))
 			n.run(command)
 			n.run(port+"INCR order:north", "701")
 			n.run(ctlAt(1)+"--space chat alloc order:north -o json", `"first":702,`)
@@ -54,7 +54,7 @@ func TestAdviceOfImportAndCutover(t *testing.T) {
 			n.startOldRedis()
 			n.serve(withChat + " --redis-advertise 10.0.0.1:1 --redis-databases 0=uid+chat")
 			command := ctlAt(1) + "import --redis 10.0.0.5:6379 "
-			n.run(command + n.find(n.run(command), `pass the setting with (\S+)`) + " 0=uid+chat")
+			n.run(command + n.advice(command, `pass the setting with (\S+)`) + " 0=uid+chat")
 			n.run(port+"INCR order:north", "701")
 		},
 		"DatabasesShareASpace": func(n *network) {

@@ -47,23 +47,24 @@ func Databases(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *client.Tab
 		}
 		return dbs, nil
 	}
-	addrs := Addrs(t)
-	for i, addr := range addrs {
+	var answered string
+	var unanswered error
+	for _, addr := range Addrs(t) {
 		other, err := ask(ctx, a, addr)
 		if err != nil {
-			err = fmt.Errorf("cannot read redis_databases from the Redis port %s: %w: pass the setting with --redis-databases ('' if it is unset)", addr, err)
-			if db != 0 {
-				return nil, err
-			}
-			fmt.Fprintln(a.Err, "warning:", err) // assume the defaults, which are rarely changed for Redis database 0
-			break
+			unanswered = fmt.Errorf("cannot read redis_databases from the Redis port %s: %w: pass the setting with --redis-databases ('' if it is unset)", addr, err)
+			continue
 		}
-		if i > 0 && !slices.Equal(dbs[db], other[db]) {
-			return nil, fmt.Errorf("the Redis ports %s and %s map database %d differently: give all nodes the same redis_databases", addrs[0], addr, db)
+		if answered != "" && !slices.Equal(dbs[db], other[db]) {
+			return nil, fmt.Errorf("the Redis ports %s and %s map database %d differently: give all nodes the same redis_databases", answered, addr, db)
 		}
-		dbs = other
+		dbs, answered = other, addr
 	}
-	return dbs, nil
+	// One answer is enough for database 0, so that a node that is down does not stop the usual commands.
+	if answered != "" && db == 0 {
+		return dbs, nil
+	}
+	return dbs, unanswered
 }
 
 func ask(ctx context.Context, a *app.App, addr string) (rediskey.Databases, error) {
