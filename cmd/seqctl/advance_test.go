@@ -39,7 +39,7 @@ func TestAdvanceImportAndRestoreNeverDecreaseCounters(t *testing.T) {
 	t.Run("a file with a heading and bad lines", func(t *testing.T) {
 		file := write(t, "c.csv", "id,seq\nsi_1_2,500\n\"with,comma\",7\n42,300\nlock,abc\nsi_3,-1\nonly\n")
 		want := `{"imported":3,"raised":3,"unchanged":0,"rejected":3}` + "\n"
-		for _, args := range [][]string{{"import", file, "--skip-invalid", "--dry-run"}, {"import", file, "--skip-invalid"}} {
+		for _, args := range [][]string{{"import", file, "--db=0", "--skip-invalid", "--dry-run"}, {"import", file, "--db=0", "--skip-invalid"}} {
 			if code, out, errs := ctl(server, append(args, "--output", "json")...); code != 1 || out != want || !strings.Contains(errs, `"lock" has "abc"`) {
 				t.Errorf("%q: exit %d, %s%s", args, code, out, errs)
 			}
@@ -48,7 +48,7 @@ func TestAdvanceImportAndRestoreNeverDecreaseCounters(t *testing.T) {
 			{"current 42 --output json", `{"key":"42","current":300}` + "\n"},
 			{"--space conv current si_1_2 --output json", `{"key":"si_1_2","current":500}` + "\n"},
 		})
-		if _, out, _ := ctl(server, "import", file, "--skip-invalid", "--output", "json"); out != `{"imported":3,"raised":0,"unchanged":3,"rejected":3}`+"\n" {
+		if _, out, _ := ctl(server, "import", file, "--db=0", "--skip-invalid", "--output", "json"); out != `{"imported":3,"raised":0,"unchanged":3,"rejected":3}`+"\n" {
 			t.Errorf("the second import: %s", out)
 		}
 	})
@@ -77,7 +77,7 @@ func TestAdvanceImportAndRestoreNeverDecreaseCounters(t *testing.T) {
 			t.Fatal(errs)
 		}
 		ctl(server, "alloc", "42", "-n", "5000")
-		if code, out, errs := ctl(server, "restore", file, "--yes", "--output", "json"); code != 0 {
+		if code, out, errs := ctl(server, "restore", file, "--merge", "--yes", "--output", "json"); code != 0 {
 			t.Fatalf("%s%s", out, errs)
 		}
 		var next answers.Allocated

@@ -156,7 +156,7 @@ func TestExtremeValuesCannotStopACluster(t *testing.T) {
 
 			opt.Dir = ""
 			server = startUpgraded(t, opt)
-			expectRun(t, server, "", fmt.Sprintf("restore --yes --margin 1000 %s.s1 %[1]s.s2", file), 0)
+			expectRun(t, server, "", fmt.Sprintf("restore --merge --yes --margin 1000 %s.s1 %[1]s.s2", file), 0)
 			allocAbove(t, server, last)
 		})
 	}

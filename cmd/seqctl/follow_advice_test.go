@@ -29,7 +29,7 @@ func TestAdvisedMarginIsNotBelowTheDefault(t *testing.T) {
 	damaged := filepath.Join(filepath.Dir(file), "new.seqbackup")
 	testenv.Must(t, os.WriteFile(damaged, []byte("damaged"), 0o600))
 	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
-	restore := "restore --timeout 1m --yes " + file
+	restore := "restore --merge --timeout 1m --yes " + file
 
 	_, _, refusal := ctl(server, strings.Fields(restore)...)
 	advice := regexp.MustCompile(`(--exclude [^ ,]+).* --margin of at least (\d+)`).FindStringSubmatch(refusal)
@@ -60,7 +60,7 @@ func TestImportedConversationContinuesInChat(t *testing.T) {
 	expectRun(t, server, "id\tmax_seq\nsi_7_8\t5000\n", string(command[1]), 0)
 	expectRun(t, server, "", "--space chat alloc si_7_8 -o json", 0, `"first":5001`)
 
-	expectRun(t, server, "si_7_9,5000\n", "import -", 0, "pass --space chat")
+	expectRun(t, server, "si_7_9,5000\n", "import -", 1, "pass --space chat")
 	expectRun(t, server, "si_7_9,5000\n", "import - --space chat", 0)
 	expectRun(t, server, "", "--space chat alloc si_7_9 -o json", 0, `"first":5001`)
 	expectRun(t, server, "", "--space rooms alloc lobby", 2, "seqctl space add")
@@ -78,8 +78,9 @@ func TestImportReadsUnquotedNamesOfEarlierExports(t *testing.T) {
 
 func TestAdviceOfImportContinuesTheCounter(t *testing.T) {
 	t.Parallel()
-	server := cluster.StartFor(t, cluster.Options{Stores: 1, Spaces: spaceconf.Development()}).Endpoints().RPC
-	expectRun(t, server, "", "space set chat --max-jump 100", 0)
+	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	expectRun(t, server, "", "space add limited:uid", 0)
+	expectRun(t, server, "", "space set limited --max-jump 100", 0)
 	likeFingerprint := strings.Repeat("cd", 16) + "@conv"
 	for _, c := range []struct {
 		input, flags string
@@ -90,7 +91,7 @@ func TestAdviceOfImportContinuesTheCounter(t *testing.T) {
 	}{
 		{input: "name,next_val\na,50\n", advice: `--next-column \d`, key: "a", next: 50},
 		{input: "name,next_val\nb,50\n", advice: `--value-column \d`, key: "b", next: 51},
-		{input: "name,x,y\nc,1,50\n", advice: `--value-column`, value: "y", key: "c", next: 51},
+		{input: "name,x,y\nc,1,50\n", flags: "--key-column name", advice: `--value-column`, value: "y", key: "c", next: 51},
 		{input: "50,d\n", advice: `--key-column \d`, key: "d", next: 51},
 		{input: "e;1.200\n", advice: `--decimal-mark ,`, key: "e", next: 1201},
 		{input: "f,1.2E+15\n", advice: `--round-up`, key: "f", next: 1.3e15 + 1},
@@ -103,15 +104,15 @@ func TestAdviceOfImportContinuesTheCounter(t *testing.T) {
 		{input: "l\u200bm,50\n", advice: `--key-format text`, key: "l\u200bm", next: 51},
 		{input: likeFingerprint + ",50\n", advice: `--key-format text`, key: likeFingerprint, next: 51},
 		{input: "n\\\\o\t50\n", advice: `--key-format escaped`, key: `n\o`, next: 51},
-		{input: "41.0,50\n", advice: `--key-format integer`, space: "uid", key: "41", next: 51},
+		{input: "41.0,50\n", flags: "--space uid", advice: `--key-format integer`, space: "uid", key: "41", next: 51},
 		{input: "uid,seq\n042,50\n", advice: `--space \w+`, space: "uid", key: "42", next: 51},
 		{input: "uid,seq\np,50\n", advice: `--space conv`, key: "p", next: 51},
-		{input: "shop,year,counter\nr,1,50\nr,2,7\n", flags: "--key-column shop", advice: `--key-column \d,\d`,
+		{input: "shop,year,counter\nr,1,50\nr,2,7\n", flags: "--key-column shop --value-column counter", advice: `--key-column \d,\d`,
 			key: "r:1", next: 51},
 		{input: "s:t,u,50\ns,t:u,7\n", flags: "--key-column 1,2 --value-column 3", advice: `--key-separator`,
 			value: "/", key: "s:t/u", next: 51},
 		{input: "foo,bar\nw,50\n", advice: `--skip-lines \d`, key: "w", next: 51},
-		{input: "v,500\n", flags: "--space chat", advice: `--force`, space: "chat", key: "v", next: 501},
+		{input: "9,500\n", flags: "--space limited", advice: `--force`, space: "limited", key: "9", next: 501},
 	} {
 		t.Run(c.key, func(t *testing.T) {
 			command := "import --timeout 30s " + write(t, "counters", c.input) + " " + c.flags
@@ -178,22 +179,17 @@ func TestRestoreThatDidNotOpenItsSetCanBeRunAgain(t *testing.T) {
 	set := backuptest.New("dev", "a")
 	set.UIDs = map[uint64]terms.Seq{7: 5000}
 	file := write(t, "saved", string(set.Backup(time.Now())))
-	journal := filepath.Join(filepath.Dir(file), ".seqsvr-restores.json")
 	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
 	command := "restore --close --yes --margin 1000000000 " + file
 
-	// The warning about the journal is the only output between the last counter and the opening.
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	out := &cuedWriter{actions: map[string]func(){
-		"lists every restore":     func() { testenv.Must(t, os.Mkdir(journal, 0o700)) },
-		"journal was not written": interrupt,
-	}}
+	out := &cuedWriter{actions: map[string]func(){"the restore is recorded": interrupt}}
 	code := runUntil(ctx, strings.Fields("--timeout 30s --server "+server+" "+command), strings.NewReader(""), out, out)
 	if code != 1 || !regexp.MustCompile("was not opened.*run the restore again").MatchString(out.text.String()) {
 		t.Fatalf("exit %d: %s", code, &out.text)
 	}
-	testenv.Must(t, os.Remove(journal))
 	expectRun(t, server, "", command, 0)
-	expectRun(t, server, "", "-o json alloc 7", 0, `"first":1000005001,`)
+	// The journal has the first run, which may have opened the Set, so its margin is added too.
+	expectRun(t, server, "", "-o json alloc 7", 0, `"first":2000005001,`)
 }

@@ -1,6 +1,10 @@
 package main
 
 import (
+	"fmt"
+	"os"
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
@@ -19,8 +23,9 @@ func addCommands(root *cobra.Command, a *app.App) {
 			c.GroupID = title
 			root.AddCommand(c)
 			if c.Name() != "status" { // It reports an outage itself.
-				explainOutages(c, a)
+				explainErrors(c, func(c *cobra.Command, err error) error { return outage.Explain(c.Context(), a, err) })
 			}
+			explainErrors(c, explainOtherCluster)
 		}
 	}
 	group("Allocate and read",
@@ -38,12 +43,20 @@ func addCommands(root *cobra.Command, a *app.App) {
 		security.UserCommand(a), security.CertsCommand(a))
 }
 
-// explainOutages makes a command and its subcommands name a lost quorum when they fail.
-func explainOutages(c *cobra.Command, a *app.App) {
+// explainErrors passes the result of a command and its subcommands through a function that may name a failure's cause.
+func explainErrors(c *cobra.Command, explain func(*cobra.Command, error) error) {
 	for _, sub := range c.Commands() {
-		explainOutages(sub, a)
+		explainErrors(sub, explain)
 	}
 	if run := c.RunE; run != nil {
-		c.RunE = func(c *cobra.Command, args []string) error { return outage.Explain(c.Context(), a, run(c, args)) }
+		c.RunE = func(c *cobra.Command, args []string) error { return explain(c, run(c, args)) }
 	}
+}
+
+// explainOtherCluster says where the expected cluster ID came from. A node's refusal has no code of its own.
+func explainOtherCluster(_ *cobra.Command, err error) error {
+	if err == nil || os.Getenv(app.ClusterVariable) == "" || !strings.Contains(err.Error(), "belongs to the cluster with ID") {
+		return err
+	}
+	return fmt.Errorf("%w; if the cluster was rebuilt, update or unset %s", err, app.ClusterVariable)
 }

@@ -70,7 +70,7 @@ func TestJumpLimitHoldsUntilItIsForcedAndSurvivesARestore(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "b")
 	expectRun(t, server, "", "backup "+file, 0)
 	server = startUpgraded(t, cluster.Options{Stores: 1})
-	expectRun(t, server, "", "restore --timeout 1m --yes --margin 2000 "+file, 0)
+	expectRun(t, server, "", "restore --merge --timeout 1m --yes --margin 2000 "+file, 0)
 	expectRun(t, server, "", "--space chat current room -o json", 0, `"current":3001`)
 	expectRun(t, server, "", "space list -o json", 0, `"max_jump":1000`)
 	expectRun(t, server, "", "space set chat --max-jump 0", 0, "does not limit")

@@ -200,7 +200,7 @@ func (m *model) restoreInPlace() {
 		m.switchSpace()
 	}
 	if m.disasters == 2 || rapid.Bool().Draw(m.t, "stay open") {
-		m.runRestore("")
+		m.runRestore("--merge")
 		return
 	}
 	m.beginDisaster()

@@ -44,12 +44,14 @@ func TestRestoringOneBackupTwiceRepeatsNoNumbers(t *testing.T) {
 		}
 		t.Cleanup(c.Kill)
 		server = c.Endpoints().RPC
-		expectRun(t, server, "", restore, 0, want.margin, "lists every restore")
+		expectRun(t, server, "", restore, 0, want.margin, "lists every restore", "restart all running clients")
 		issue(server)
 		expectRun(t, server, "", "id new snowflake -o json", 0, want.snowflake)
 		expectRun(t, server, "", "id new session --conversation c -o json", 0, want.session)
 	}
-	expectRun(t, server, "", restore, 0, "0 counters advanced", "pass --close")
+	expectRun(t, server, "", restore, 1, "pass --close")
+	restore += " --merge"
+	expectRun(t, server, "", restore, 0, "0 counters advanced")
 
 	if err := os.WriteFile(filepath.Join(dir, ".seqsvr-restores.json"), []byte("[{"), 0o600); err != nil {
 		t.Fatal(err)
@@ -70,7 +72,7 @@ func TestRestoreEndsAboveTheBackupsNextToTheGivenOne(t *testing.T) {
 	testenv.Must(t, err)
 
 	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
-	restore := "restore --timeout 1m --yes --margin 1000 " + old
+	restore := "restore --merge --timeout 1m --yes --margin 1000 " + old
 	testenv.Must(t, os.WriteFile(newest, intact[:len(intact)-1], 0o600))
 	expectRun(t, server, "", restore, 1, "may have newer data", "--exclude "+newest)
 	expectRun(t, server, "", restore+" --exclude "+newest, 0, "leaving out")
@@ -79,5 +81,5 @@ func TestRestoreEndsAboveTheBackupsNextToTheGivenOne(t *testing.T) {
 	testenv.Must(t, os.WriteFile(newest, intact, 0o600))
 	expectRun(t, server, "", restore, 0, "also restoring "+newest)
 	expectRun(t, server, "", "current 1 -o json", 0, `"current":50001000`)
-	expectRun(t, server, "", "restore --yes --margin 1000 -o json "+newest, 0, `"keys":1,`)
+	expectRun(t, server, "", "restore --merge --yes --margin 1000 -o json "+newest, 0, `"keys":1,`)
 }

@@ -107,6 +107,7 @@ func TestRestoreContinuesSpacesFromFiles(t *testing.T) {
 
 	// A second disaster without files adds the margins of both restores, also to the old backup.
 	server = d.startEmpty(1).Endpoints().RPC
+	expectRun(t, server, "", d.restore, 1, "has served the restore of", "nothing was changed")
 	d.run(server, "restore --yes --margin 100 "+d.dir)
 	d.expectNext(server, "chat", "old=1159", "new=1101")
 }
@@ -115,19 +116,15 @@ func TestInterruptedRestoreFromFilesCanBeRunAgain(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	d := newTableDisaster(t)
-	server, journal := d.startEmpty(1).Endpoints().RPC, filepath.Join(d.dir, ".seqsvr-restores.json")
+	server := d.startEmpty(1).Endpoints().RPC
 	// The first run ends before any change, and the second between the last counter and the opening.
-	for _, cue := range []string{"all writers were stopped", "journal was not written"} {
+	for _, cue := range []string{"all writers were stopped", "the restore is recorded"} {
 		ctx, interrupt := context.WithCancel(t.Context())
-		out := &cuedWriter{actions: map[string]func(){
-			"lists every restore": func() { testenv.Must(t, os.Mkdir(journal, 0o700)) },
-			cue:                   interrupt,
-		}}
+		out := &cuedWriter{actions: map[string]func(){cue: interrupt}}
 		code := runUntil(ctx, strings.Fields("--server "+server+" "+d.restore), strings.NewReader(""), out, out)
 		if interrupt(); code != 1 || !strings.Contains(out.text.String(), "again") {
 			t.Fatalf("exit %d: %s", code, &out.text)
 		}
-		testenv.Must(t, os.Remove(journal))
 	}
 	d.run(server, d.restore)
 	d.expectNext(server, "chat", "old=61", "quiet=8", "young=4", "new=1")
@@ -214,12 +211,11 @@ func TestBalanceSaysBeforehandWhichKeysCannotMove(t *testing.T) {
 	d.expectNext(server, "chat", "old=61")
 }
 
-func TestImportWarnsWithAnExampleWhenItTrimsAName(t *testing.T) {
+func TestImportRefusesBlanksOnlyAroundNames(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC
-	expectRun(t, server, "a,1\nsales ,7\n hr,4\n", "--space conv import -", 0, "3 raised",
-		`warning: 2 keys may be imported under another name; for example, line 2: key "sales "`)
+	expectRun(t, server, "a,1\nsales ,7\n hr,4\n", "--space conv import -", 1, `line 2: key "sales "`, "2 of 3 rows are invalid")
 	if _, _, says := ctl(server, "import", "--dry-run", (&tableDisaster{t: t, dir: t.TempDir()}).write("uids.csv", " 7 ,1\n")); says != "" {
 		t.Errorf("a uid has no blanks, but the import says: %s", says)
 	}

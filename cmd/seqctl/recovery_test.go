@@ -34,7 +34,7 @@ func TestStatusWarnsWhileBackupIsOutdated(t *testing.T) {
 		{"backup " + file, false},
 		{"space add inbox:name", true},
 		{"backup " + file, false},
-		{"restore --yes " + file, true},
+		{"restore --merge --yes " + file, true},
 	} {
 		if step.command != "" {
 			expectRun(t, server, "", step.command, 0)
@@ -43,12 +43,6 @@ func TestStatusWarnsWhileBackupIsOutdated(t *testing.T) {
 		}
 		if out := expectRun(t, c.StoreAddrs()[0], "", "status", 0); strings.Contains(out, "needs a new backup") != step.warns {
 			t.Fatalf("after %q:\n%s", step.command, out)
-		}
-	}
-	for _, replaces := range []bool{false, true} {
-		code, _, errs := ctl(server, "backup", file+"2", "--timeout", "30s")
-		if code != 0 || strings.Contains(errs, "replaced "+file+"2") != replaces {
-			t.Errorf("a backup to a file that exists (%v): exit %d, %q", replaces, code, errs)
 		}
 	}
 	if code, _, errs := ctl(server, "backup", t.TempDir()); code != 1 || !strings.Contains(errs, "is a directory") {
@@ -107,8 +101,8 @@ func TestRestoreRequiresMarginFlagIfBackupWasTakenWhileNotServing(t *testing.T) 
 	expectRun(t, server, "", "verify "+file, 1, "was closed")
 
 	server = cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
-	expectRun(t, server, "", "restore --yes "+file, 1, "--margin")
-	expectRun(t, server, "", "restore --yes --margin 5 "+file, 0)
+	expectRun(t, server, "", "restore --merge --yes "+file, 1, "--margin")
+	expectRun(t, server, "", "restore --merge --yes --margin 5 "+file, 0)
 }
 
 // Not parallel: another test could take the cluster's ports while it is stopped.

@@ -37,7 +37,7 @@ func TestRestoreDownloadsOneOfEighteenBackups(t *testing.T) {
 	for _, name := range store.Names() {
 		refused[name] = store.Sent(name)
 	}
-	expectRun(t, server, "", "restore --yes --margin 5 "+strings.Replace(store.URL, "?", "/17.seqbackup?", 1), 0, "plan for cluster prod (ID a)")
+	expectRun(t, server, "", "restore --merge --yes --margin 5 "+strings.Replace(store.URL, "?", "/17.seqbackup?", 1), 0, "plan for cluster prod (ID a)")
 	expectRun(t, server, "", "current 7 -o json", 0, `"current":1805`)
 	halves := 0
 	for name, before := range refused {
@@ -74,7 +74,7 @@ func TestRestoreOfOneSetTouchesAnotherOnlyIfItIsBehind(t *testing.T) {
 		expectRun(t, server, "", command, 0)
 	}
 	expectRun(t, server, "", "backup -", 2, "pass --set")
-	restore := "restore --yes --margin 100 " + file + ".s2"
+	restore := "restore --merge --yes --margin 100 " + file + ".s2"
 	expectRun(t, server, "", restore, 0, "Set s1 is open and ahead")
 	expectRun(t, server, "", "current 7 70 -o json", 0, `"7","current":105`, `"70","current":5`)
 
@@ -111,7 +111,7 @@ func TestChecksumFilesAreNeitherAdvisedNorRestored(t *testing.T) {
 	testenv.Must(t, os.WriteFile(name+".s1.sha256", nil, 0o600))
 	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
 	expectRun(t, server, "", "restore "+name, 1, "use "+name+".s1\n")
-	expectRun(t, server, "", "restore --yes "+name+".s1 "+name+".s1.sha256", 0, "ignoring the checksum")
+	expectRun(t, server, "", "restore --merge --yes "+name+".s1 "+name+".s1.sha256", 0, "ignoring the checksum")
 }
 
 func TestRestoreOfAClosedSetSparesTheOpenOneThatIsAhead(t *testing.T) {
@@ -128,7 +128,7 @@ func TestRestoreOfAClosedSetSparesTheOpenOneThatIsAhead(t *testing.T) {
 	expectRun(t, server, "", "current 7 70 -o json", 0, `"7","current":105`, `"70","current":5`)
 }
 
-func TestRestoreAsksBeforeItTurnsLoginsOff(t *testing.T) {
+func TestRestoreTurnsLoginsOffOnlyWithItsOwnFlag(t *testing.T) {
 	t.Parallel()
 	server, dir := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC, t.TempDir()
 	file, login := filepath.Join(dir, "b"), " --token-file "+filepath.Join(dir, "token")
@@ -139,5 +139,8 @@ func TestRestoreAsksBeforeItTurnsLoginsOff(t *testing.T) {
 	later := backuptest.Set{Meta: *c.Meta, Applied: c.Applied}
 	later.Users.Version, later.Users.List = later.Users.Version+1, nil
 	testenv.Must(t, os.WriteFile(file, later.Backup(c.Made), 0o600))
-	expectRun(t, server, "", "restore --close "+file+login, 2, "about to turn logins off")
+	expectRun(t, server, "", "restore --close --yes "+file+login, 1, "logins will be off", "--allow-logins-off")
+	expectRun(t, server, "", "user list", 1, "--token-file")
+	expectRun(t, server, "", "restore --close --yes --allow-logins-off "+file+login, 0)
+	expectRun(t, server, "", "user list"+login, 0, "no users")
 }

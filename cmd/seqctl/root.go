@@ -22,7 +22,8 @@ func rootCommand(a *app.App) *cobra.Command {
 		Long: `Allocate, read and administer sequence numbers.
 
 Output is a table, or with --output json one object per line. A key that begins
-with a dash goes after "--". Exit status: 0 done, 1 failed, 2 wrong usage.`,
+with a dash goes after "--". Exit status: 0 done, 1 failed, 2 wrong usage.
+If SEQ_CLUSTER_ID is set, only the cluster with that ID is used.`,
 		Example: `  seqctl alloc 42
   seqctl alloc 42 -n 100 --output json
   seqctl --space chat alloc si_1001_1002

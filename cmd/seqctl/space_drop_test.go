@@ -289,7 +289,7 @@ func TestRestoreKeepsADropOrBringsTheSpaceBackAboveItsNumbers(t *testing.T) {
 	}
 
 	t.Run("an older backup into the same cluster", func(t *testing.T) {
-		expectRun(t, server, "", "restore --yes "+before, 0, "0 counters advanced", "this cluster has dropped space trial")
+		expectRun(t, server, "", "restore --merge --yes "+before, 0, "0 counters advanced", "this cluster has dropped space trial")
 		expectDropped(t, server)
 	})
 	for name, spaces := range map[string][]terms.Space{"lacks": nil, "declares": spacesWithTrial()} {
@@ -298,7 +298,7 @@ func TestRestoreKeepsADropOrBringsTheSpaceBackAboveItsNumbers(t *testing.T) {
 			server := startReplacement(t, spaces)
 			expectRun(t, server, "", "restore --yes -o json "+before+" "+after, 0, `"dropped":["trial"]`)
 			expectDropped(t, server)
-			expectRun(t, server, "", "restore --yes "+after, 0)
+			expectRun(t, server, "", "restore --merge --yes "+after, 0)
 		})
 	}
 	t.Run("an older backup into a new cluster", func(t *testing.T) {
@@ -306,13 +306,13 @@ func TestRestoreKeepsADropOrBringsTheSpaceBackAboveItsNumbers(t *testing.T) {
 		server := startReplacement(t, nil)
 		expectRun(t, server, "", "restore --yes "+before, 0, "space trial restored")
 		expectAbove(t, server, issued)
-		expectRun(t, server, "", "restore --yes "+after, 0, "has restored or used it, so it stays")
+		expectRun(t, server, "", "restore --merge --yes "+after, 0, "has restored or used it, so it stays")
 		expectAbove(t, server, issued)
 	})
 	t.Run("a newer backup into an open cluster that has not used the space", func(t *testing.T) {
 		t.Parallel()
 		server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, Spaces: spacesWithTrial()}).Endpoints().RPC
-		expectRun(t, server, "", "restore --yes "+after, 0, "dropping space trial")
+		expectRun(t, server, "", "restore --merge --yes "+after, 0, "dropping space trial")
 		expectDropped(t, server)
 	})
 }
@@ -332,7 +332,7 @@ func TestRestoreDropsNoSpaceThatHasKeysInAnOpenSet(t *testing.T) {
 	errs := &interruptingWriter{at: "assuming that", interrupt: sync.OnceFunc(func() {
 		expectRun(t, server, "", "--space trial alloc a", 0)
 	})}
-	args := strings.Fields("--timeout 30s --server " + server + " restore --yes " + file)
+	args := strings.Fields("--timeout 30s --server " + server + " restore --merge --yes " + file)
 	code := runUntil(t.Context(), args, nil, io.Discard, errs)
 	if code != 1 || !strings.Contains(errs.String(), "gained keys") {
 		t.Errorf("exit %d: %s", code, errs)

@@ -296,12 +296,19 @@ func (h *history) checkRecover() {
 		}
 	}()
 	hadUsers := h.random.IntN(3) == 0 && h.restartEmpty(m)
-	a := h.followAdvice(h.source("s1"), func(a *attempt) (string, error) { return m.recover(folderMargin, []string{a.source}, a.exclude) })
+	a := h.followAdvice(h.source("s1"), func(a *attempt) (string, error) {
+		out, err := m.recover(folderMargin, []string{a.source}, a.exclude)
+		if err != nil && strings.Contains(err.Error(), "--allow-logins-off") {
+			m.allowLoginsOff = true
+			return m.recover(folderMargin, []string{a.source}, a.exclude)
+		}
+		return out, err
+	})
 	if a.err != nil && strings.Contains(a.err.Error(), "and run seqctl restore") {
 		return // checkVerifyAndRestore follows that advice.
 	}
 	testenv.Must(h, a.err)
-	if says := strings.Contains(a.out, "logins will be off"); says && h.prod.user != "" || !says && h.prod.user == "" && hadUsers {
+	if says := m.allowLoginsOff; says && h.prod.user != "" || !says && h.prod.user == "" && hadUsers {
 		h.Fatalf("logins: the user is %q, and the node had users: %v: %+v", h.prod.user, hadUsers, a)
 	}
 	m.run(func(st *state.State, _ *disk.Store) {

@@ -41,12 +41,12 @@ const (
 // starts.
 type recovery struct {
 	*config.Combined
-	backups      []string
-	exclude      copies.Exclusions
-	margin       restores.MarginFlag
-	counters     fromtable.Files
-	yes, noStart bool
-	others       survivors
+	backups                      []string
+	exclude                      copies.Exclusions
+	margin                       restores.MarginFlag
+	counters                     fromtable.Files
+	yes, noStart, allowLoginsOff bool
+	others                       survivors
 }
 
 func recoverCommand() *cobra.Command {
@@ -76,6 +76,7 @@ It accepts the same file, environment variables and flags as seqsvr run.`
 	fs.Var(&r.margin, "margin", "amount to add to every counter (default: estimated from the data's age, as for seqctl restore)")
 	r.counters.Declare(fs)
 	fs.BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
+	fs.BoolVar(&r.allowLoginsOff, "allow-logins-off", false, "recover from data without users, although another copy has users")
 	fs.BoolVar(&r.noStart, "no-start", false, "exit afterwards, so that a service manager can start the node")
 	return cmd
 }
@@ -135,19 +136,22 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	}
 	data, g := "the data of "+cmp.Or(since, all[0].AsOf()).Format(time.RFC3339), merged.Meta.Genesis
 	assumed.Announce(out, data)
-	if err := r.counters.Check(out, terms.Seq(assumed.Margin), 0, journal.Latest(g.Cluster)); err != nil {
+	if err := r.counters.Check(out, terms.Seq(assumed.Margin), 0, journal.Served(g.Cluster, g.ClusterID, []string{g.Set})); err != nil {
 		return false, err
 	}
-	exception := r.counters.Exception()
+	exception, exports := r.counters.Exception(), r.counters.Exports()
 	r.counters.Close() // only to make room
 	fmt.Fprintf(out, "assuming that the other nodes of Set %s are gone, and that no other machine has recovered or restored it since\n", g.Set)
 	what := fmt.Sprintf("make %s the only member of Set %s, with %d counters; the skipped numbers are declared as a gap%s",
 		r.Store.Node, g.Set, merged.Keys, exception)
-	if c := chosen.LosesLogins(); c != nil {
-		fmt.Fprintf(out, "warning: logins will be off, so that anybody who reaches a node is served: %s has no users, although %s has\n", all[0].Name, c.Name)
-		what = "turn logins off, and " + what
+	if c := chosen.LosesLogins(); c != nil && !r.allowLoginsOff {
+		return false, fmt.Errorf("logins will be off, so that anybody who reaches a node is served: %s has no users, although %s has: "+
+			"nothing was changed: name a backup with users, or pass --allow-logins-off", all[0].Name, c.Name)
 	}
 	if err := cli.Confirm(cmd.InOrStdin(), out, r.yes, what); err != nil {
+		return false, err
+	}
+	if err := journal.CheckWritable(); err != nil {
 		return false, err
 	}
 	if chosen.Ownership != nil {
@@ -166,18 +170,24 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 			Detail: fmt.Sprintf("from %s, with a margin of %d%s", data, assumed.Margin, exception),
 		},
 	}
+	entry := restores.Entry{
+		TimeMS: now, Cluster: g.Cluster, TargetID: g.ClusterID, Margin: assumed.Margin, Reopened: true,
+		Sets: []string{g.Set}, Exports: exports, Pending: true,
+	}
 	aside, err := disk.Replace(dir, func(empty string) error {
 		if err := plan.Build(empty); err != nil {
 			return err
 		}
 		// Record this recovery in the journal before the new data is committed, so that no number
 		// is issued without that record.
-		journal.Put(restores.Entry{TimeMS: now, Cluster: g.Cluster, TargetID: g.ClusterID, Margin: assumed.Margin, Reopened: true})
-		if err := journal.Write(); err != nil {
-			fmt.Fprintf(out, "warning: the restore journal was not written, so restoring an earlier backup can repeat numbers and IDs: %v\n", err)
-		}
-		return nil
+		journal.Put(entry)
+		return journal.Write()
 	})
+	if err == nil {
+		entry.Pending = false
+		journal.Put(entry)
+		err = journal.Write()
+	}
 	if err != nil {
 		return false, fmt.Errorf("the recovery is incomplete: %w: nothing is lost: run it again", err)
 	}

@@ -38,8 +38,9 @@ type counters [4]terms.Seq
 
 // machine is a stopped node with real files, and a model of what each of them holds.
 type machine struct {
-	t             rapid.TB
-	data, backups string
+	allowLoginsOff bool
+	t              rapid.TB
+	data, backups  string
 	// cluster is the name of the cluster, if that is not c.
 	cluster string
 	// elsewhere holds the operator's backups, each in a directory of its own.
@@ -203,7 +204,7 @@ func (m *machine) canRun() bool {
 
 // recover runs the command, and returns what it has printed.
 func (m *machine) recover(margin restores.MarginFlag, given, exclude []string) (string, error) {
-	r := &recovery{Combined: &config.Combined{}, backups: given, exclude: exclude, margin: margin, yes: true, noStart: true}
+	r := &recovery{Combined: &config.Combined{}, backups: given, exclude: exclude, margin: margin, yes: true, noStart: true, allowLoginsOff: m.allowLoginsOff}
 	r.Store.Cluster, r.Store.Set, r.Store.Node, r.Store.RaftAdvertise = cmp.Or(m.cluster, "c"), "s1", "n1", "127.0.0.1:1"
 	r.Store.Data, r.Store.BackupDir = m.data, m.backups
 	var out strings.Builder

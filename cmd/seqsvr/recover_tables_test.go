@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -148,7 +150,7 @@ func TestRecoveryMissesAKeyThatHasOnlyAReservation(t *testing.T) {
 func TestRecoveryTakesTheSameFileAgainOnlyUntilItsKeysAreUsed(t *testing.T) {
 	m, backup := machineWithBackup(t)
 	m.useTable("0,62\n1,7\n")
-	m.ageTable(time.Second)
+	time.Sleep(2 * copies.FileTimeTick)
 	for range 2 {
 		_, err := m.recover(tableMargin, backup, nil)
 		m.must(err)
@@ -163,31 +165,48 @@ func TestRecoveryTakesTheSameFileAgainOnlyUntilItsKeysAreUsed(t *testing.T) {
 	}
 }
 
-func TestRecoveryRefusesAFileThatIsOlderThanAReservation(t *testing.T) {
+func TestRecoveryRefusesAFileThatIsOlderThanTheData(t *testing.T) {
 	m, backup := machineWithBackup(t)
 	m.useTable("0,62\n1,7\n")
 	date := m.ageTable(72 * time.Hour)
 	out, err := m.recover(tableMargin, backup, nil)
 	says := fmt.Sprint(err)
-	if !strings.Contains(says, "uid 0 has 62 in the file") || strings.Contains(says, "--accept") || !strings.Contains(out, "dated "+date) {
+	if !strings.Contains(says, "is older than the data of") || strings.Contains(says, "--accept") || !strings.Contains(out, "dated "+date) {
 		t.Errorf("%s\n%s", says, out)
 	}
 }
 
-// A margin that is still to be added looks like a reservation, but is no sign of use.
-func TestRecoveryThatForgotTheFileCanBeRepeatedUntilAKeyIsUsed(t *testing.T) {
-	for _, used := range []bool{false, true} {
+func TestRecoveryThatForgotTheFileNeedsANewExport(t *testing.T) {
+	m, backup := machineWithBackup(t)
+	_, err := m.recover(tableMargin, backup, nil)
+	m.must(err)
+	m.useTable("0,62\n1,7\n")
+	m.ageTable(time.Hour)
+	if out, err := m.recover(tableMargin, nil, nil); !strings.Contains(fmt.Sprint(err), "older than the restore of") {
+		t.Errorf("%v\n%s", err, out)
+	}
+	m.useTable("0,62\n1,7\n")
+	if out, err := m.recover(tableMargin, nil, nil); err != nil || m.holds[m.data] != (counters{62, 7}) {
+		t.Errorf("the counters are %v: %v\n%s", m.holds[m.data], err, out)
+	}
+}
+
+func TestFileServesASetOnceUnlessThatRecoveryWasInterrupted(t *testing.T) {
+	for edit, refused := range map[string]bool{`"sets":["s1"]`: true, `"sets":["s2"]`: false, `"sets":["s1"],"pending":true`: false} {
 		m, backup := machineWithBackup(t)
+		m.useTable("0,62\n1,7\n")
 		_, err := m.recover(tableMargin, backup, nil)
 		m.must(err)
-		if used {
-			m.advance(1, 0, 100)
-		}
-		m.useTable("0,62\n1,7\n")
-		m.ageTable(time.Hour)
-		out, err := m.recover(tableMargin, nil, nil)
-		if (err != nil) != used || !strings.Contains(out, "older than the restore of") {
-			t.Errorf("used %t: %v\n%s", used, err, out)
+		m.lose(m.data)
+		m.must(filepath.WalkDir(filepath.Dir(m.data), func(path string, _ fs.DirEntry, err error) error {
+			if err != nil || filepath.Base(path) != ".seqsvr-restores.json" {
+				return err
+			}
+			text, err := os.ReadFile(path)
+			return errors.Join(err, os.WriteFile(path, []byte(strings.ReplaceAll(string(text), `"sets":["s1"]`, edit)), 0o600))
+		}))
+		if _, err := m.recover(tableMargin, backup, nil); (err != nil) != refused || refused && !strings.Contains(err.Error(), "has served") {
+			t.Errorf("with %s in the journal: %v", edit, err)
 		}
 	}
 }
@@ -208,7 +227,7 @@ func TestRecoveryRefusesTheLastExportOfAnEarlierRecovery(t *testing.T) {
 		if lost {
 			m.lose(m.data)
 		}
-		if out, err := m.recover(tableMargin, backup, nil); !strings.Contains(fmt.Sprint(err), "may have been used") {
+		if out, err := m.recover(tableMargin, backup, nil); !strings.Contains(fmt.Sprint(err), "have been used") {
 			t.Errorf("lost %t: %v\n%s", lost, err, out)
 		}
 		m.useTable("0,62\n1,9\n")
@@ -256,6 +275,22 @@ func TestOpenSetIsAdvancedOnlyIfItsRecoveryHasMissedNumbers(t *testing.T) {
 		m.must(err)
 		if m.isSpared([]string{unseen}) != spared {
 			t.Errorf("with %d missed numbers, spared is not %t", missed, spared)
+		}
+	}
+}
+
+func TestOpenSetIsNotSparedIfItsRecoveryHasMissedAReservation(t *testing.T) {
+	for reserved, spared := range map[terms.Seq]bool{tableMargin: true, tableMargin + 1: false} {
+		m := newMachine(t, cluster.MemoryDir(t))
+		m.advance(0, 60, 0)
+		old := m.backUp(false)
+		m.advance(0, 0, reserved)
+		unseen := m.backUp(false)
+		m.lose(m.data)
+		_, err := m.recover(tableMargin, []string{old}, nil)
+		m.must(err)
+		if m.isSpared([]string{unseen}) != spared {
+			t.Errorf("with %d reserved numbers, spared is not %t", reserved, spared)
 		}
 	}
 }

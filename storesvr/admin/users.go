@@ -34,6 +34,10 @@ func (d directory) UserRemove(ctx context.Context, q *seqpb.UserRemoveRequest) (
 	defer d.audit(ctx, "remove user", q.Name, &rep.Refusal, &err)
 	return rep, d.decideUsers(ctx, func(m *state.Meta) (state.Command, error) {
 		next, err := m.Users.RemoveWithOldToken(q.Name)
+		if err == nil && len(next.List) == 0 && q.Name != access.Anonymous {
+			return nil, fmt.Errorf("user %q is the last user, and without users everybody is served: add another administrator first; "+
+				"to turn logins off, add the user %s with the role admin, and remove it last", q.Name, access.Anonymous)
+		}
 		if len(next.List) < len(m.Users.List)-1 {
 			return state.RestoreUsers{Users: next}, err
 		}

@@ -19,6 +19,8 @@ type Share struct {
 	Excess terms.Seq
 	// Uncovered is true if it has issued a number, or was advanced to one, that the first copy could still issue.
 	Uncovered bool
+	// ReservedAbove has the spaces in which it has reserved a number that the first copy could still issue.
+	ReservedAbove []terms.SpaceID
 	// Skipped is true if some of its counters have no place in the spaces of the first copy.
 	Skipped bool
 }
@@ -227,6 +229,9 @@ func (m *merger) maximum(key terms.Key) (n counter, ok bool) {
 		switch {
 		case c.has(key):
 			c.Uncovered = c.Uncovered || c.at.lastClaimed() > covered
+			if c.at.reserved && c.at.most > covered && !slices.Contains(c.ReservedAbove, key.Space) {
+				c.ReservedAbove = append(c.ReservedAbove, key.Space)
+			}
 			n.most = max(n.most, c.mostAfterMissed())
 			c.Excess = max(c.Excess, c.at.most-min(c.at.most, leader.at.most))
 		case c.Untouched+c.Missed > n.most && c.owns(key):

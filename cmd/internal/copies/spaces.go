@@ -123,7 +123,7 @@ func (p *Plan) refuseSpace(c *Copy, saved terms.Space) error {
 	restorable := !exists || space.Kind == saved.Kind && (space.Kind != terms.KindUID || c.highestUID[saved.Name] <= space.MaxUID)
 	if restorable {
 		// A restore into an open cluster changes no users, and no settings of the spaces that exist.
-		advice += ", and before writers return, add its counters with seqctl restore " + Quote(c.Name)
+		advice += ", and before writers return, add its counters with seqctl restore --merge " + Quote(c.Name)
 	}
 	return fmt.Errorf("%s has counters in space %s, which %s lacks or defines differently: nothing was changed: %s", c.Name, saved.Name, p.Base.Name, advice)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/growth"
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // Spares reports whether a restore leaves the keys that an open Set has as they are. It does if the Set is ahead
@@ -29,26 +30,32 @@ func (p *Plan) Spares(ctx context.Context, s TargetSet, live func() (*Copy, erro
 		return false, err
 	}
 	for _, c := range concerning {
-		if lost, err := p.showsLoss(ctx, c, now); lost || err != nil {
+		if lost, err := showsLoss(ctx, c, now, p.Visible, p.request.Margin); lost || err != nil {
 			return false, err
 		}
 	}
 	return true, nil
 }
 
-// showsLoss reports whether a backup proves that an open Set has lost data. Advancing a Set cannot be undone, so
-// numbers that the backup has only reserved or skipped are not enough.
-func (p *Plan) showsLoss(ctx context.Context, c, live *Copy) (bool, error) {
+// showsLoss reports whether a backup has numbers that a live Set could issue again. others are further copies that
+// may tell of the history between the two.
+func showsLoss(ctx context.Context, c, live *Copy, others []*Copy, margin terms.Seq) (bool, error) {
 	merged, err := Merge(ctx, io.Discard, []*Copy{live, c})
 	if err != nil {
 		return false, err
 	}
 	share := merged.Shares[1]
-	if restoredSince := live.Untouched > c.Untouched; restoredSince {
-		// That restore has replaced the backup's reservations and pending margins, with its own margin or with
-		// the numbers of a file.
-		return share.Uncovered, nil
+	if restoredSince := live.Untouched > c.Untouched; !restoredSince {
+		// A healthy Set releases reservations, so a small margin must not make one count as a loss.
+		return share.Leads || share.Excess > max(margin, growth.BaseMargin), nil
 	}
-	// A healthy Set releases reservations, so a small --margin must not make one count as a loss.
-	return share.Leads || share.Excess > max(p.request.Margin, growth.BaseMargin), nil
+	// That restore has replaced the backup's pending margins. It must have covered the reservations too, which may
+	// have been used, unless a file has said how far.
+	for _, space := range live.Meta.Spaces() {
+		tookFile := func(later *Copy) bool { return later.Untouched > c.Untouched && later.isExempt(space.Name) }
+		if slices.Contains(share.ReservedAbove, space.ID) && !tookFile(live) && !slices.ContainsFunc(others, tookFile) {
+			return true, nil
+		}
+	}
+	return share.Uncovered, nil
 }

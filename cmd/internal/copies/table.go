@@ -33,6 +33,9 @@ type Findings struct {
 	DataAsOf time.Time
 	// Outdated is true if some keys count as behind because a copy is later than the table.
 	Outdated bool
+	// Witnessed is true if the space has continued from a file on this very node, which is still its Set's only
+	// member. The node's data then shows every use since, so the table's date does not matter.
+	Witnessed bool
 }
 
 // Example is a key with its last numbers. Reserved is the end of its reserved range in the copies, or 0.
@@ -43,8 +46,8 @@ type Example struct {
 
 const (
 	examplesMax = 3
-	// fileTimeTick is how far the kernel's time for a file can lag behind the clock.
-	fileTimeTick = 20 * time.Millisecond
+	// FileTimeTick is how far the kernel's time for a file can lag behind the clock.
+	FileTimeTick = 20 * time.Millisecond
 )
 
 // Tally counts how the keys of a Table relate to the copies. Gaps at the end of a counter are ignored,
@@ -85,6 +88,12 @@ func (t *Table) Compare(
 	return m.Each(func(terms.Key, state.Record, []state.Gap) error { return nil })
 }
 
+// isExempt reports whether the copy's last restore has continued a space from a file.
+func (c *Copy) isExempt(name string) bool {
+	space, exists := spaceNamed(c.Meta.Spaces(), name)
+	return exists && slices.Contains(c.Meta.Recovery.Exempt, space.ID)
+}
+
 // tableCursor reads a Table beside the copies of a merge.
 type tableCursor struct {
 	*Table
@@ -107,8 +116,9 @@ func newTableCursor(t *Table, all []*Copy, restored func(terms.Key) bool) *table
 	t.Findings = Findings{}
 	c := &tableCursor{Table: t, restored: restored, exempt: map[*Copy]bool{}}
 	for _, saved := range all {
-		if space, exists := spaceNamed(saved.Meta.Spaces(), t.Space.Name); exists && slices.Contains(saved.Meta.Recovery.Exempt, space.ID) {
+		if saved.isExempt(t.Space.Name) {
 			c.exempt[saved], c.hasOwnData = true, c.hasOwnData || saved.Origin == OwnData
+			t.Witnessed = t.Witnessed || saved.Origin == OwnData && saved.Missed == 0 && len(saved.Meta.Stores) <= 1
 		}
 	}
 	c.next, c.stop = iter.Pull2(func(yield func(terms.Key, terms.Seq) bool) {
@@ -124,14 +134,14 @@ func newTableCursor(t *Table, all []*Copy, restored func(terms.Key) bool) *table
 
 // mayBeUsedSince reports whether a copy suggests that its current key has issued numbers since the export.
 func (c *tableCursor) mayBeUsedSince(saved *cursor) bool {
-	later := saved.AsOf().Sub(c.Exported)
 	if !c.exempt[saved.Copy] {
-		return saved.at.reserved && later > clockSlack
+		return false // The caller compares DataAsOf with the table's date.
 	}
+	later := saved.AsOf().Sub(c.Exported)
 	// The space has continued from a file before, and this may be that file. Its last export precedes the next
 	// backup only by moments, so the clocks get no allowance. Without the node's own data, nothing shows
 	// which keys were used after that backup.
-	return later > fileTimeTick && (saved.at.reserved || !c.hasOwnData)
+	return later > FileTimeTick && (saved.at.reserved || !c.hasOwnData)
 }
 
 func (c *tableCursor) advance() error {

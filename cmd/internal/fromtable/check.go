@@ -5,22 +5,26 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/internal/counterfile"
+	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // Check prints the tallies of the tables, and refuses the likely slips. The other spaces get the given margin,
-// to which the restore adds the carried margins of earlier restores. The last of those was at restoredAt.
-func (f *Files) Check(out io.Writer, margin, carried terms.Seq, restoredAt time.Time) error {
+// to which the restore adds the carried margins of earlier restores. The restored Sets may have issued numbers after
+// each of the restores in served.
+func (f *Files) Check(out io.Writer, margin, carried terms.Seq, served []restores.Entry) error {
 	var doubtful uint64
-	var tooHigh error
+	var tooOld, tooHigh error
 	for _, file := range f.files {
-		file.printPlan(out, restoredAt)
+		file.printPlan(out)
+		tooOld = cmp.Or(tooOld, file.checkDate(served))
 		t := file.table.Tally
 		// A later restore of the same backup relies on this one having stayed within its margin.
 		if t.Excess > margin+carried {
@@ -29,6 +33,10 @@ func (f *Files) Check(out io.Writer, margin, carried terms.Seq, restoredAt time.
 				"if it does, pass --margin %d", file.path, t.ExcessAt, t.Excess-carried))
 		}
 		doubtful += t.Absent + t.Behind
+	}
+	if tooOld != nil {
+		return fmt.Errorf("%w, so its keys may have been used since: nothing was changed: export the counters again, "+
+			"or leave out --counters to get the margin", tooOld)
 	}
 	if tooHigh != nil {
 		return unchanged(tooHigh)
@@ -45,7 +53,7 @@ func (f *Files) Check(out io.Writer, margin, carried terms.Seq, restoredAt time.
 
 func date(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-func (f *file) printPlan(out io.Writer, restoredAt time.Time) {
+func (f *file) printPlan(out io.Writer) {
 	t, exported := f.table.Tally, f.table.Exported
 	fmt.Fprintf(out, "space %s continues from %s, without a margin: %d keys are new, %d ahead of the backup, "+
 		"%d unchanged, %d behind, and %d absent from the file\n", f.space, f.path, t.New, t.Ahead, t.Unchanged, t.Behind, t.Absent)
@@ -53,13 +61,27 @@ func (f *file) printPlan(out io.Writer, restoredAt time.Time) {
 	if t.Elsewhere > 0 {
 		fmt.Fprintf(out, "  skipping %d rows of keys that other Sets serve\n", t.Elsewhere)
 	}
-	const risk = "if the space has been used since the export, numbers will repeat: export the counters again"
-	switch {
-	case restoredAt.After(exported):
-		fmt.Fprintf(out, "warning: %s is older than the restore of %s: %s\n", f.path, date(restoredAt), risk)
-	case f.table.DataAsOf.Sub(exported) >= time.Second: // The dates would otherwise look equal.
-		fmt.Fprintf(out, "warning: %s is older than the data of %s: %s\n", f.path, date(f.table.DataAsOf), risk)
+}
+
+// checkDate refuses a file that was written before the space last issued numbers, as far as the dates tell.
+func (f *file) checkDate(served []restores.Entry) error {
+	t := &f.table
+	if t.Witnessed {
+		return nil
 	}
+	for _, e := range slices.Backward(served) {
+		at := time.UnixMilli(e.TimeMS)
+		if slices.Contains(e.Exports, t.Exported.UnixNano()) {
+			return fmt.Errorf("%s has served the restore of %s", f.path, date(at))
+		}
+		if at.Sub(t.Exported) > copies.FileTimeTick {
+			return fmt.Errorf("%s is older than the restore of %s", f.path, date(at))
+		}
+	}
+	if t.DataAsOf.Sub(t.Exported) >= time.Second { // The dates would otherwise look equal.
+		return fmt.Errorf("%s is older than the data of %s", f.path, date(t.DataAsOf))
+	}
+	return nil
 }
 
 // refusal explains the keys that are absent or behind.

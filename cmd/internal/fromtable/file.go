@@ -94,11 +94,11 @@ func (f *file) read(ctx context.Context, out io.Writer, o counterfile.Options, s
 	if read, err := f.in.Seek(0, io.SeekEnd); err != nil || read != f.size {
 		return errors.Join(errors.New("it has changed while it was read: wait for the export to finish"), err)
 	}
-	fmt.Fprintf(out, "read %d rows of %s: %s\n", f.sorted.Count, f.path, r.Describe())
-	if r.IsAligned() && f.table.Space.Kind == terms.KindName {
-		fmt.Fprintf(out, "warning: %s is an aligned table, which hides spaces at the end of a name: "+
-			"if a name can end with one, use the manual's export\n", f.path)
+	if r.HidesBlanks() && f.table.Space.Kind == terms.KindName {
+		return errors.New("it is padded for display, which hides spaces at the end of a name: " +
+			"use the manual's export, or pass --blanks trim if no name begins or ends with a space")
 	}
+	fmt.Fprintf(out, "read %d rows of %s: %s\n", f.sorted.Count, f.path, r.Describe())
 	f.table.Rows = func(visit func(terms.Key, terms.Seq) error) error {
 		comparing := newProgress(ctx, out, f.path+": compared")
 		return f.sorted.EachCounter(func(row spool.Row) error {

@@ -39,7 +39,9 @@ func TestBlanksAreRefusedOnlyWhereTheyCanBelongToAKey(t *testing.T) {
 	}{
 		{terms.KindName, "a,1\nsales ,7\n", `line 2: key "sales "`, true},
 		{terms.KindUID, "1,1\n 2 ,7\n", "read 2 rows", false},
-		{terms.KindName, " key | seq\n-----+----\n a   |   1\n", "hides spaces", false},
+		{terms.KindName, " key | seq\n-----+----\n a   |   1\n", "hides spaces", true},
+		{terms.KindName, "key , seq\na , 1\n", "hides spaces", true},
+		{terms.KindUID, " key | seq\n-----+----\n   7 |   1\n", "read 1 rows", false},
 	} {
 		var out strings.Builder
 		err := fileOf(t, c.kind, c.text).read(t.Context(), &out, counterfile.Options{KeyFormat: "text"}, t.TempDir())

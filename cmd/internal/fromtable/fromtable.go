@@ -165,3 +165,11 @@ func (f *Files) Exception() string {
 }
 
 func unchanged(err error) error { return fmt.Errorf("%w: nothing was changed", err) }
+
+// Exports returns the value of restores.Entry.Exports.
+func (f *Files) Exports() (times []int64) {
+	for _, file := range f.files {
+		times = append(times, file.table.Exported.UnixNano())
+	}
+	return times
+}

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
@@ -25,6 +24,12 @@ type Entry struct {
 	// Reopened is true if the restore put a closed (non-serving) Set back into service. ID
 	// generators then avoid IDs that may have been used before the restore.
 	Reopened bool `json:"reopened"`
+	// Sets names the Sets that the restore changed. Without it, the entry concerns all Sets.
+	Sets []string `json:"sets,omitempty"`
+	// Exports has the modification times of the files of --counters, in Unix nanoseconds.
+	Exports []int64 `json:"exports,omitempty"`
+	// Pending is true until the restore has finished, so that an interrupted one can take its files again.
+	Pending bool `json:"pending,omitempty"`
 }
 
 // Journal lists earlier restores, merged from the journal files in one or more backup directories.
@@ -72,7 +77,7 @@ func readEntries(path string) (entries []Entry, err error) {
 func (j *Journal) Put(e Entry) {
 	for i := range j.entries {
 		if old := &j.entries[i]; old.TimeMS == e.TimeMS && old.TargetID == e.TargetID {
-			old.Margin = max(old.Margin, e.Margin)
+			old.Margin, old.Pending = max(old.Margin, e.Margin), old.Pending && e.Pending
 			return
 		}
 	}
@@ -84,16 +89,28 @@ func (j *Journal) RepairAdvice() string {
 	return "repair the journal: give each entry the margin that its restore printed, in " + strings.Join(j.Paths, " and ")
 }
 
+// CheckWritable refuses a restore that could not be recorded. Another restore of the same backups would not know
+// of it, and would repeat its numbers.
+func (j *Journal) CheckWritable() error {
+	if err := j.Write(); err != nil {
+		return fmt.Errorf("%w: nothing was changed: make that place writable, or copy the backups and any %s "+
+			"to a writable directory, and name that", err, journalName)
+	}
+	return nil
+}
+
 // Write replaces all of the journal files.
 func (j *Journal) Write() error {
-	text, err := json.Marshal(j.entries)
+	text, err := json.Marshal(append([]Entry{}, j.entries...))
 	if err != nil {
 		return err
 	}
 	for _, path := range j.Paths {
-		err = errors.Join(err, writeJournalFile(path, append(text, '\n')))
+		if err := writeJournalFile(path, append(text, '\n')); err != nil {
+			return fmt.Errorf("write the restore journal %s: %w", path, err)
+		}
 	}
-	return err
+	return nil
 }
 
 // MissedBy returns the recorded restores that are newer than at least one of the given backups.
@@ -113,12 +130,15 @@ func (e Entry) follows(f backup.Summary) bool {
 	return e.TimeMS >= f.Made.Add(-maxClockSkew).UnixMilli()
 }
 
-// Latest returns the time of a cluster's last recorded restore, or the zero time.
-func (j *Journal) Latest(cluster string) (latest time.Time) {
+// Served returns the restores after which some Sets of a cluster may have issued numbers. The Sets are about to be
+// restored in the cluster with the given ID. A restore into another cluster concerns them all, because that
+// cluster may have divided the keys differently.
+func (j *Journal) Served(cluster, targetID string, sets []string) (served []Entry) {
 	for _, e := range j.entries {
-		if at := time.UnixMilli(e.TimeMS); e.Cluster == cluster && at.After(latest) {
-			latest = at
+		changed := e.Sets == nil || slices.ContainsFunc(sets, func(set string) bool { return slices.Contains(e.Sets, set) })
+		if e.Cluster == cluster && (e.TargetID != targetID || changed && !e.Pending) {
+			served = append(served, e)
 		}
 	}
-	return latest
+	return served
 }

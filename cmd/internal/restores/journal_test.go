@@ -2,7 +2,7 @@ package restores
 
 import (
 	"path/filepath"
-	"slices"
+	"reflect"
 	"testing"
 	"time"
 
@@ -33,7 +33,7 @@ func TestJournalListsOnlyRestoresMadeAfterTheBackup(t *testing.T) {
 	file.Meta.Genesis.Cluster, file.Meta.Recovery.Restores = "chat", []int64{99_000}
 	for _, paths := range [][]string{paths, paths[1:]} {
 		j, err := ReadJournal(paths)
-		if got := j.MissedBy([]backup.Summary{file}); err != nil || !slices.Equal(got, []Entry{missed}) {
+		if got := j.MissedBy([]backup.Summary{file}); err != nil || !reflect.DeepEqual(got, []Entry{missed}) {
 			t.Errorf("%q: %+v, %v", paths, got, err)
 		}
 	}

@@ -22,6 +22,8 @@ const (
 	DefaultServer  = "127.0.0.1:7100"
 	DefaultTimeout = limits.DefaultTimeout
 	ServerVariable = "SEQ_SERVER"
+	// ClusterVariable has the ID of the only cluster to use, as it does for the SDKs.
+	ClusterVariable = "SEQ_CLUSTER_ID"
 )
 
 // App holds the state that all commands share: the global flags and the output streams.
@@ -40,8 +42,8 @@ type App struct {
 	TLS              cli.TLS
 	// Dialer connects to nodes. The Check method configures it from the TLS and relay flags.
 	Dialer rpc.Dialer
-	// The cluster field remembers the first cluster that answers, so that a command never talks to
-	// two clusters.
+	// The cluster field holds the cluster of ClusterVariable, or else the first that answers, so
+	// that a command never talks to two clusters.
 	cluster *rpc.FirstCluster
 	// TimeoutGiven is true if --timeout was passed. The timeout then also bounds commands that have
 	// none by default.
@@ -61,6 +63,7 @@ type App struct {
 func New(stdout, stderr io.Writer) *App {
 	plain := os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb"
 	cluster := new(rpc.FirstCluster)
+	cluster.Learn(strings.TrimSpace(os.Getenv(ClusterVariable)))
 	return &App{
 		Dialer: rpc.Dialer{Cluster: cluster}, cluster: cluster, searched: newSearchMemory(),
 		Out: output{w: stdout}, Err: stderr, relayNoted: new(sync.Once), contacted: new(atomic.Bool),

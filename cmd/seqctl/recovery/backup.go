@@ -47,8 +47,9 @@ func BackupCommand(a *app.App) *cobra.Command {
 		Short: "Write a point-in-time backup of all counters while the cluster runs",
 		Long: `Write a point-in-time backup of all counters while the cluster runs. Each Set has its
 own file: with several Sets they are FILE.s1, FILE.s2 and so on. An existing file is
-replaced once the new backup is complete, and the command says so. With "-" or a pipe as
-FILE, one Set's backup is sent there, and the summary to standard error.
+replaced once the new backup is complete. If that file is ahead of the new backup, or from
+another Set or cluster, it is kept, and the command fails. With "-" or a pipe as FILE, one
+Set's backup is sent there, and the summary to standard error.
 
 With --data the backup is read from the data directory of a stopped store, such as
 the last surviving one. The directory is not modified.`,

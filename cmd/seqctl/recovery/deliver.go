@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
@@ -26,8 +25,8 @@ func deliver(ctx context.Context, a *app.App, path string, content func(io.Write
 	if streams {
 		summary = a.Err
 		c, err = writeStream(a, path, content)
-	} else if err = writeFile(a, path, content); err == nil {
-		c, err = copies.ReadNamed(ctx, path, a.Err)
+	} else {
+		c, err = writeFile(ctx, a, path, content)
 	}
 	if err != nil {
 		return err
@@ -49,26 +48,36 @@ func isStream(path string) bool {
 	return isStandardOutput(path) || strings.HasPrefix(path, "/dev/fd/") || err == nil && !info.IsDir() && !info.Mode().IsRegular()
 }
 
-// writeFile reports a file that it replaces. It does not refuse, because scheduled backups write
-// to the same name each time.
-func writeFile(a *app.App, path string, content func(io.Writer) error) error {
+// writeFile replaces an existing file only by a verified backup that continues it.
+func writeFile(ctx context.Context, a *app.App, name string, content func(io.Writer) error) (c *copies.Copy, err error) {
+	path := name
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	}
 	old, absent := os.Lstat(path)
 	if absent == nil && old.IsDir() {
-		return fmt.Errorf("%s is a directory: name a file", path)
+		return nil, fmt.Errorf("%s is a directory: name a file", path)
 	}
 	if absent == nil && old.Mode().Type() == fs.ModeSymlink {
-		return fmt.Errorf("%s is a link to a file that does not exist: name that file", path)
+		return nil, fmt.Errorf("%s is a link to a file that does not exist: name that file", path)
 	}
-	if err := backup.File(path, content); err != nil {
-		return err
-	}
-	if absent == nil {
-		fmt.Fprintf(a.Err, "note: replaced %s, which had %d bytes and was written at %s\n", path, old.Size(), old.ModTime().UTC().Format(time.RFC3339))
-	}
-	return nil
+	err = backup.File(path, func(w io.Writer) error {
+		if err := content(w); err != nil {
+			return err
+		}
+		// w is the temporary file, which takes the place of path once this function has succeeded.
+		if c, err = copies.ReadNamed(ctx, w.(*os.File).Name(), a.Err); err != nil {
+			return err
+		}
+		if absent == nil {
+			if err := c.CheckReplaces(ctx, path); err != nil {
+				return fmt.Errorf("%s is kept: %w: restore it if this cluster should have its counters; otherwise move it aside, or name another file", path, err)
+			}
+		}
+		c.Name = name
+		return nil
+	})
+	return c, err
 }
 
 // writeStream verifies the backup on its way, because it cannot be read back.

@@ -60,7 +60,7 @@ func (r *restoring) makePlan(ctx context.Context, survey *copies.Survey, table *
 			fmt.Fprintf(r.Err, "Set %s is open and ahead of these backups, so it stays as it is\n", name)
 		}
 	}
-	r.announceChanges(q.Sets)
+	r.listChanges(q.Sets)
 	// The age of a backup that concerns only spared Sets must not enlarge the margin.
 	sparesSome := len(spared) > 0
 	for _, c := range r.plan.Load {
@@ -77,8 +77,8 @@ func (r *restoring) makePlan(ctx context.Context, survey *copies.Survey, table *
 	return nil
 }
 
-// announceChanges names every Set that the restore changes, however many there are.
-func (r *restoring) announceChanges(targets []copies.TargetSet) {
+// listChanges records and names every Set that the restore changes, however many there are.
+func (r *restoring) listChanges(targets []copies.TargetSet) {
 	var closed, open []string
 	for _, s := range targets {
 		loads := func(c *copies.Copy) bool { return s.Ranges.Overlaps(c.Ranges()) }
@@ -90,12 +90,23 @@ func (r *restoring) announceChanges(targets []copies.TargetSet) {
 	}
 	slices.Sort(closed)
 	slices.Sort(open)
+	r.changed, r.changedOpen = slices.Concat(closed, open), open
 	if len(closed) > 0 {
 		fmt.Fprintf(r.Err, "Sets that are restored and then opened: %s\n", strings.Join(closed, ", "))
 	}
-	if len(open) > 0 {
+	if len(open) > 0 && r.merge {
 		fmt.Fprintf(r.Err, "open Sets whose keys in these backups jump by the margin: %s\n", strings.Join(open, ", "))
 	}
+}
+
+// checkOpenSets refuses to advance a Set while it serves. Only opening a closed Set moves the keys that the backups
+// lack above the margin.
+func (r *restoring) checkOpenSets() error {
+	if len(r.changedOpen) == 0 || r.merge {
+		return nil
+	}
+	return fmt.Errorf("set %s is open, so keys that were first used after the backup would repeat their numbers: nothing was changed: "+
+		"pass --close if it has lost data, or --merge to advance only the keys in the backup", brief.Names(r.changedOpen))
 }
 
 // spares asks the plan whether a Set stays as it is. The restore of one Set then causes no gaps in the others.

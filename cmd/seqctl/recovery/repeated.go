@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/restores"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
@@ -46,22 +45,15 @@ func (r *restoring) announceEarlier() {
 	}
 	fmt.Fprintf(r.Err, "assuming that %s lists every restore since the backup; after an unlisted restore or reopen, numbers and IDs "+
 		"can repeat: for each one, run this command again with --close before writers return\n", strings.Join(r.journal.Paths, ", "))
-	if !r.sameCluster && !r.reopens() {
-		fmt.Fprintln(r.Err, "warning: this cluster is open, so keys and ID reservations that are missing from the backup are not advanced: "+
-			"unless it has been restored already, pass --close")
-	}
 }
 
-// record adds this restore to the journal. A write failure is only a warning, because a read-only
-// directory must not prevent a recovery.
-func (r *restoring) record(at time.Time) {
+// record adds this restore to the journal. It is pending until its Sets are open.
+func (r *restoring) record(at time.Time, pending bool) error {
 	r.journal.Put(restores.Entry{
 		TimeMS: at.UnixMilli(), Cluster: r.settings().Genesis.Cluster, TargetID: r.clusterID,
-		Margin: r.Margin - r.carried, Reopened: r.reopens(),
+		Margin: r.Margin - r.carried, Reopened: r.reopens(), Sets: r.changed, Exports: r.counters.Exports(), Pending: pending,
 	})
-	if err := r.journal.Write(); err != nil {
-		fmt.Fprintf(r.Err, "warning: the restore journal was not written, so restoring this backup again can repeat numbers and IDs: %v\n", app.OneLine(err))
-	}
+	return r.journal.Write()
 }
 
 // restoreTimes returns the times of this restore and all earlier ones. ID generators use them to

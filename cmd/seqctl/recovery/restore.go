@@ -16,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/fromtable"
 	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/redisport"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
@@ -47,14 +48,16 @@ type restoreJSON struct {
 
 type restoring struct {
 	*app.App
-	margin     restores.MarginFlag
-	yes, close bool
-	sets       []answers.Set
-	closed     map[string]bool
-	exclude    copies.Exclusions
-	plan       *copies.Plan
+	margin                            restores.MarginFlag
+	yes, close, merge, allowLoginsOff bool
+	sets                              []answers.Set
+	closed                            map[string]bool
+	exclude                           copies.Exclusions
+	plan                              *copies.Plan
 	// spared has the open Sets whose counters the restore leaves alone.
 	spared map[string]bool
+	// changed names the Sets that the restore changes, and changedOpen those of them that keep serving meanwhile.
+	changed, changedOpen []string
 	// toDrop has the cluster's live spaces that the plan drops.
 	toDrop []terms.Space
 	// files are the plan's backups, without those that concern only spared Sets.
@@ -85,7 +88,7 @@ type restoring struct {
 func RestoreCommand(a *app.App) *cobra.Command {
 	r := &restoring{App: a}
 	c := &cobra.Command{
-		Use:   "restore FILE… [--margin N] [--close]",
+		Use:   "restore FILE… [--margin N] [--close | --merge]",
 		Short: "Restore a backup, advancing all counters past it by a margin",
 		Long: `Restore a backup, advancing all counters past it by a margin.
 
@@ -100,12 +103,13 @@ or no backup covers the keys of a closed Set. --exclude overrides these. If a fo
 the backups of several clusters, name a file of the right one.
 
 A closed Set (found_closed) serves nothing until the restore opens it; keys missing from
-the backup then also start above the margin. In an open Set only the keys in the backup
-are advanced, and none if it is ahead while another Set is closed; --close closes all
-Sets first.
+the backup then also start above the margin. The command refuses to change an open Set
+without --close, which closes all Sets first, or --merge, which advances only the keys in
+the backup. While another Set is closed, an open Set that is ahead stays as it is.
 
 Each restore is recorded in .seqsvr-restores.json next to the backup, so that restoring
-it again continues above the first time. Copy that file along with the backup.
+it again continues above the first time. That place must be writable. Copy the file along
+with the backup.
 
 Missing spaces are added, and a space that the backup has dropped stays dropped. The command
 refuses to drop a space that has keys in an open Set, or that is live in a later backup.
@@ -131,6 +135,10 @@ The Sets that are restored must have been started with found_closed.`,
 	c.Flags().Var(&r.margin, "margin", "restore margin: the amount added to every counter in the backup")
 	c.Flags().BoolVar(&r.close, "close", false, "close all Sets first, so that keys missing from the backup are advanced too")
 	c.Flags().StringArrayVar((*[]string)(&r.exclude), "exclude", nil, "leave out the nearby backup, the directory, or the Set without a backup, of this `NAME`; can be repeated")
+	c.Flags().BoolVar(&r.merge, "merge", false, "advance only the keys in the backup, while the Sets serve; this does not repair a loss")
+	c.MarkFlagsMutuallyExclusive("close", "merge")
+	c.Flags().BoolVar(&r.allowLoginsOff, "allow-logins-off", false, "restore the backup even if its empty user list replaces the cluster's")
+	redisport.DeclareFlag(c.Flags())
 	r.counters.Declare(c.Flags())
 	app.YesFlag(c, &r.yes)
 	return c
@@ -164,6 +172,12 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	if err := r.makePlan(ctx, survey, table); err != nil {
 		return err
 	}
+	if err := r.checkOpenSets(); err != nil {
+		return err
+	}
+	if err := r.checkDatabases(ctx, c.Flags(), table); err != nil {
+		return err
+	}
 	spaces, err := r.check(table, survey.Journals)
 	if err != nil {
 		return err
@@ -176,15 +190,17 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	if err := r.compareTables(ctx, table); err != nil {
 		return err
 	}
-	what := r.confirmationText()
-	if r.turnsLoginsOff(ctx) {
-		fmt.Fprintf(r.Err, "warning: %s has no users: if its list is newer than the cluster's, logins will be off, so that anybody who reaches a node is served\n", r.plan.Base.Name)
-		what = "turn logins off if the backup's user list is newer, and " + what
+	if !r.allowLoginsOff && r.turnsLoginsOff(ctx) {
+		return fmt.Errorf("%s has no users: if its list is newer than the cluster's, logins will be off, so that anybody who reaches a node "+
+			"is served: nothing was changed: name a backup with users, or pass --allow-logins-off", r.plan.Base.Name)
 	}
-	if err := r.Confirm(c, r.yes, what); err != nil {
+	if err := r.Confirm(c, r.yes, r.confirmationText()); err != nil {
 		return err
 	}
 	if err := r.checkStillUnused(ctx, table); err != nil {
+		return err
+	}
+	if err := r.journal.CheckWritable(); err != nil {
 		return err
 	}
 	if r.close {
@@ -199,6 +215,10 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 		return err
 	}
 	r.reportSettings()
+	if !r.sameCluster && r.takesSettings() {
+		fmt.Fprintf(r.Err, "this cluster has the new ID %s: restart all running clients, which do not follow to another cluster, "+
+			"and first update %s wherever it is set\n", r.clusterID, app.ClusterVariable)
+	}
 	if r.AsJSON(&r.restoreJSON) {
 		return nil
 	}
@@ -221,7 +241,7 @@ func (r *restoring) check(table *client.Table, journals []string) ([]terms.Space
 		return nil, err
 	}
 	r.Dropped = r.plan.Dropped()
-	r.warnOfDifferences(r.plan.Spaces)
+	r.noteExactSpaces()
 	return r.plan.Spaces[len(table.Spaces):], nil
 }
 
@@ -327,7 +347,11 @@ func (r *restoring) closeAll(ctx context.Context) error {
 // opening it turns on authentication.
 func (r *restoring) openAll(ctx context.Context) error {
 	now := latestClock(r.sets)
-	r.record(now) // record the restore on disk before the cluster can issue numbers
+	// The restore must be on record before the cluster can issue numbers.
+	if err := r.record(now, true); err != nil {
+		return r.incomplete(ctx, err)
+	}
+	fmt.Fprintln(r.Err, "the counters are advanced, and the restore is recorded")
 	times := r.restoreTimes(now)
 	saved := r.settings()
 	r.Reopened = []string{}
@@ -353,10 +377,13 @@ func (r *restoring) openAll(ctx context.Context) error {
 		}
 		if int64(rep.Margin) > r.Margin {
 			r.Margin = int64(rep.Margin)
-			r.record(now)
+			_ = r.record(now, true) // The last write reports a failure that lasts.
 		}
 		r.Reopened = append(r.Reopened, s.Name)
 	}
 	slices.Sort(r.Reopened)
+	if err := r.record(now, false); err != nil {
+		return fmt.Errorf("the restore is done, but its end is not recorded: %w: make a new backup now, and delete any files of --counters", err)
+	}
 	return nil
 }

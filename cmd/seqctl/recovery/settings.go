@@ -6,7 +6,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/pflag"
+
+	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/redisport"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/rpc"
@@ -33,15 +37,38 @@ func defaultDatabases(spaces []terms.Space) string {
 	return strings.ReplaceAll(dbs.String(), " ", ",")
 }
 
-// warnOfDifferences compares the backup's spaces with those that the cluster will have.
-func (r *restoring) warnOfDifferences(all []terms.Space) {
-	for database, saved := range r.settings().Spaces() {
-		at := slices.IndexFunc(all, func(s terms.Space) bool { return s.Name == saved.Name })
-		if at != database {
-			fmt.Fprintf(r.Err, "warning: space %s was Redis database %d, and is %d in this cluster: "+
-				"set redis_databases to %s before Redis clients return, or they use other counters\n",
-				saved.Name, database, at, defaultDatabases(r.settings().Spaces()))
+// checkDatabases refuses a restore after which a Redis database number leads to other counters than before. By
+// default, the numbers follow the order of the spaces.
+func (r *restoring) checkDatabases(ctx context.Context, fs *pflag.FlagSet, table *client.Table) error {
+	saved := r.settings().Spaces()
+	for n, space := range saved {
+		before, _ := rediskey.Databases{}.Select(n, saved) // Every space has a database by default.
+		after, _ := rediskey.Databases{}.Select(n, r.plan.Spaces)
+		if r.plan.Drops(space.Name) || keeps(before.UIDs, after.UIDs) && keeps(before.Names, after.Names) {
+			continue
 		}
+		dbs, err := redisport.Databases(ctx, r.App, fs, table, n)
+		if err != nil {
+			return fmt.Errorf("nothing was changed: %w", err)
+		}
+		if dbs[n] == nil { // An operator who has mapped the number has chosen its spaces.
+			return fmt.Errorf("the spaces are in another order than in the backup, so the Redis clients of database %d would use other counters: "+
+				"nothing was changed: set redis_databases to %s on every node; if there are no Redis clients, pass that list as --redis-databases",
+				n, defaultDatabases(saved))
+		}
+	}
+	return nil
+}
+
+// keeps reports whether a database still has a space that it had.
+func keeps(before, after *terms.Space) bool {
+	return before == nil || after != nil && after.Name == before.Name
+}
+
+func (r *restoring) noteExactSpaces() {
+	all := r.plan.Spaces
+	for _, saved := range r.settings().Spaces() {
+		at := slices.IndexFunc(all, func(s terms.Space) bool { return s.Name == saved.Name })
 		if all[at].Exact && !saved.Exact && !r.plan.Drops(saved.Name) && !r.makesOrdinary(saved) {
 			fmt.Fprintf(r.Err, "note: space %s is ordinary in the backup, and stays exact in this cluster\n", saved.Name)
 		}

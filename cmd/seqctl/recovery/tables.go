@@ -78,8 +78,8 @@ func (r *restoring) compareTables(ctx context.Context, routes *client.Table) err
 		r.Counters[t.Space.Name] = t.Tally
 		r.tableRows += t.Tally.New + t.Tally.Ahead
 	}
-	restoredAt := r.journal.Latest(settings.Genesis.Cluster)
-	return r.counters.Check(r.Err, terms.Seq(r.assumed.Margin), terms.Seq(r.carried), restoredAt)
+	served := r.journal.Served(settings.Genesis.Cluster, r.clusterID, r.changed)
+	return r.counters.Check(r.Err, terms.Seq(r.assumed.Margin), terms.Seq(r.carried), served)
 }
 
 // isRestored returns a function that reports whether the restore changes a key of a table.

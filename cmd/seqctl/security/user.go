@@ -134,8 +134,10 @@ func addUser(ctx context.Context, a *app.App, u *seqpb.User, withToken bool, out
 
 func userRemoveCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
-		Use:     "remove NAME",
-		Short:   "Remove a user and revoke access on its open connections",
+		Use:   "remove NAME",
+		Short: "Remove a user and revoke access on its open connections",
+		Long: `Remove a user and revoke access on its open connections. The last user cannot be removed,
+unless it is "anonymous". To turn logins off, add that user with the role admin, and remove it last.`,
 		Example: `  seqctl user remove im`,
 		Args:    oneUser,
 		RunE: func(c *cobra.Command, args []string) error {

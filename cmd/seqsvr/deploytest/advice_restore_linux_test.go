@@ -125,9 +125,10 @@ func TestAdviceOfRestore(t *testing.T) {
 			n.advice(restore+"saved/b", "bootstrap the cluster without that space")
 			n.wipe(node)
 			node = n.startClosed("--found-closed --spaces uid:uid,orders:name")
-			mapping := n.find(n.run(restore+"saved/b"), `set redis_databases to (\S+)`)
+			mapping := n.advice(restore+"saved/b", `set redis_databases to (\S+)`)
 			stop(node)
-			n.serve("--spaces uid:uid,orders:name --redis-databases " + mapping)
+			n.startClosed("--spaces uid:uid,orders:name --redis-databases " + mapping)
+			n.run(restore + "saved/b")
 			for db := range 2 {
 				n.run(fmt.Sprintf("test $(redis-cli -h 10.0.0.1 -p 7379 -n %d INCR room) -gt %d", db, issued))
 			}
@@ -137,7 +138,7 @@ func TestAdviceOfRestore(t *testing.T) {
 			set.UIDs = map[uint64]terms.Seq{8: 1} // Uid 7 was first used after the backup.
 			n.save("saved/b", set, 0)
 			n.serve("")
-			n.run(restore + "saved/b " + n.find(n.run(restore+"saved/b"), `restored already, pass (\S+)`))
+			n.run(restore + "saved/b " + n.advice(restore+"saved/b", `pass (\S+) if it has lost data`))
 			n.expectAbove(growth.BaseMargin, 1)
 		},
 		"DamagedJournal": func(n *network) {
@@ -173,8 +174,8 @@ func TestAdviceOfRestore(t *testing.T) {
 			n.startSet(2)
 			n.run(ctlAt(1) + "set move --from s1 --to s2 --range 0-10 --yes;" + ctlAt(1) + "backup chat.seqbackup")
 			last := n.expectAbove(0, 1)
-			n.advice("TMPDIR=missing "+restore+"chat.seqbackup.s2", "set TMPDIR to a writable directory")
-			n.run("mkdir tmp; TMPDIR=tmp " + restore + "chat.seqbackup.s2")
+			n.advice("TMPDIR=missing "+restore+"--merge chat.seqbackup.s2", "set TMPDIR to a writable directory")
+			n.run("mkdir tmp; TMPDIR=tmp " + restore + "--merge chat.seqbackup.s2")
 			n.expectAbove(last, 1)
 		},
 	})

@@ -137,7 +137,7 @@ func checkSeqctl(n *network) {
 		{"audit", "drain", "admin"},
 		{"backup all.seqbackup"},
 		{"verify all.seqbackup"},
-		{"restore all.seqbackup --yes"},
+		{"restore all.seqbackup --merge --yes"},
 	} {
 		if out := n.run(viaBalancer+"seqctl --timeout 30s "+step[0], step[1:]...); strings.Count(out, "relaying") > 1 {
 			n.Errorf("seqctl %s noted the relay more than once:\n%s", step[0], out)

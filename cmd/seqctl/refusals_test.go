@@ -1,0 +1,103 @@
+package main
+
+import (
+	"encoding/json"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/copies"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+func TestBackupReplacesOnlyAFileThatItContinues(t *testing.T) {
+	t.Parallel()
+	server, file := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC, write(t, "nightly", "not a backup")
+	for _, command := range []string{"alloc 7", "advance 8 --to 50", "space add trial:name", "--space trial alloc a", "space drop trial --force --yes"} {
+		expectRun(t, server, "", command, 0)
+		expectRun(t, server, "", "backup "+file, 0, file)
+	}
+	own, err := copies.ReadNamed(t.Context(), file, io.Discard)
+	testenv.Must(t, err)
+	for name, c := range map[string]struct {
+		old  *backuptest.Set
+		says string
+	}{
+		"a higher counter earlier in the log": {&backuptest.Set{Meta: *own.Meta, Applied: 1, UIDs: map[uint64]terms.Seq{8: 51}}, "is ahead"},
+		"later in the log":                    {&backuptest.Set{Meta: *own.Meta, Applied: own.Applied + 1e6}, "is ahead"},
+		"another cluster":                     {backuptest.New("dev", "other"), "has not replaced"},
+	} {
+		content := c.old.Backup(own.Made)
+		testenv.Must(t, os.WriteFile(file, content, 0o600))
+		expectRun(t, server, "", "backup "+file, 1, "is kept", c.says)
+		left, _ := os.ReadDir(filepath.Dir(file))
+		if kept, _ := os.ReadFile(file); string(kept) != string(content) || len(left) != 1 {
+			t.Errorf("%s: the file has changed, or is not alone: %v", name, left)
+		}
+	}
+	expectRun(t, server, "", "restore --close --yes "+write(t, "restored", string(backuptest.New("dev", "other").Backup(time.Now()))), 0)
+	expectRun(t, server, "", "backup "+file, 0)
+}
+
+func TestRestoreRefusesWhatCouldRepeatNumbers(t *testing.T) {
+	t.Parallel()
+	lost, file := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC, filepath.Join(t.TempDir(), "b")
+	for _, command := range []string{"space add orders:name", "space add chat:name", "alloc 7", "backup " + file} {
+		expectRun(t, lost, "", command, 0)
+	}
+	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	expectRun(t, server, "", "space add chat:name", 0)
+	restore := "restore --yes --margin 100 " + file
+	expectRun(t, server, "", restore, 1, "nothing was changed", "--close", "--merge")
+	restore += " --close"
+	const databases = "0=uid+conv,1=conv,2=orders,3=chat"
+	expectRun(t, server, "", restore, 1, "nothing was changed", "set redis_databases to "+databases)
+	restore += " --redis-databases " + databases
+
+	// Even root cannot write the journal once a directory has taken its place.
+	journal := filepath.Join(filepath.Dir(file), ".seqsvr-restores.json")
+	out := &cuedWriter{actions: map[string]func(){"lists every restore": func() { testenv.Must(t, os.Mkdir(journal, 0o700)) }}}
+	code := runUntil(t.Context(), strings.Fields("--timeout 30s --server "+server+" "+restore), nil, out, out)
+	if code != 1 || !strings.Contains(out.text.String(), "nothing was changed: make that place writable") {
+		t.Fatalf("exit %d: %s", code, &out.text)
+	}
+	expectRun(t, server, "", "alloc 8 -o json", 0, `"first":1,`)
+
+	testenv.Must(t, os.Remove(journal))
+	expectRun(t, server, "", restore, 0, "restart all running clients")
+	expectRun(t, server, "", "alloc 9 -o json", 0, `"first":101,`)
+}
+
+func TestOnlyAnonymousCanBeRemovedAsTheLastUser(t *testing.T) {
+	t.Parallel()
+	server, token := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC, filepath.Join(t.TempDir(), "token")
+	expectRun(t, server, "", "user add root --role admin --out "+token, 0)
+	asRoot := "--token-file " + token + " user "
+	expectRun(t, server, "", asRoot+"remove root", 1, "is the last user")
+	expectRun(t, server, "", asRoot+"add anonymous --role admin", 0)
+	expectRun(t, server, "", asRoot+"remove root", 0)
+	expectRun(t, server, "", "user remove anonymous", 0)
+	expectRun(t, server, "", "user list", 0, "no users")
+}
+
+func TestCommandsUseOnlyTheClusterInTheEnvironment(t *testing.T) {
+	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	var status struct {
+		ClusterID string `json:"cluster_id"`
+	}
+	testenv.Must(t, json.Unmarshal([]byte(expectRun(t, server, "", "status -o json", 0)), &status))
+	t.Setenv(app.ClusterVariable, "another")
+	for _, command := range []string{"alloc 7", "space add other:name", "status"} {
+		expectRun(t, server, "", command+" --timeout 2s", 1, app.ClusterVariable)
+	}
+	t.Setenv(app.ClusterVariable, status.ClusterID)
+	expectRun(t, server, "", "alloc 7 -o json", 0, `"first":1,`)
+	expectRun(t, server, "", "space add other:name", 0)
+}
