@@ -51,13 +51,19 @@ func (a *API) status(w http.ResponseWriter, r *http.Request) error {
 		o.assessHealth(s, missing)
 		o.last, o.at = s, time.Now()
 	}
-	return writeJSON(w, statusAnswer{o.last, cookieUser(r)})
+	return writeJSON(w, statusAnswer{o.last, cookieUser(r), !mayOperate(r)})
 }
 
 type statusAnswer struct {
 	*answers.Console
 	// SessionUser lets the console offer a logout.
 	SessionUser string `json:"session_user,omitempty"`
+	// ReadOnly lets the console disable the actions that the caller may not take.
+	ReadOnly bool `json:"read_only,omitempty"`
+}
+
+func mayOperate(r *http.Request) bool {
+	return access.LoginOf(r.Context()).May(access.RuleOf(access.HTTP, "POST /v1/admin/drain")) == nil
 }
 
 // cookieUser returns the request's user if it has a login cookie, and otherwise "".

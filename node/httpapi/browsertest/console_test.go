@@ -181,7 +181,7 @@ func TestChatDemoSkipsNoNumbersAfterProcessKill(t *testing.T) {
 }
 
 func TestChatDemoDoesNotWaitForNumbersSkippedAfterMachineLoss(t *testing.T) {
-	p := open(t, "#try")
+	p := open(t, "?kind=ordinary#try")
 	p.sees("#service", "serves")
 	p.click("#phone0 form button")
 	p.sees("#say", "It got 1")
@@ -209,7 +209,7 @@ func TestChatDemoOpensOnTheExactSpaceAndOffersTheOrdinaryOne(t *testing.T) {
 	p.sees("#say", "continues at 2. No number is skipped")
 	p.click("#ordinary")
 	p.sees("#kinds [aria-current]", "Ordinary")
-	p.sees("#same", "--space conv")
+	p.sees("#same", "--space uid")
 	p.click("#exact")
 	p.sees("#same", "--space chat")
 	d.open(t, "#key/alice:bob").sees("#record", "chat alice:bob")
@@ -332,11 +332,31 @@ func seqctl(t *testing.T, token string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func TestConsolePromptsForTokenWhenLoginIsRequired(t *testing.T) {
+// startSmall starts a cluster for one test.
+func startSmall(t *testing.T) *dev {
 	needsBrowser(t)
-	token := seqctl(t, "", "user", "add", "ann", "--role", "admin")
-	t.Cleanup(func() { seqctl(t, token, "user", "remove", "ann") })
-	p := open(t, "#overview")
+	d := startDev("--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--stores", "1", "--allocs", "1")
+	t.Cleanup(d.stop)
+	return d
+}
+
+func (d *dev) seqctl(t *testing.T, token string, args ...string) string {
+	t.Helper()
+	return seqctl(t, token, append([]string{"--server", d.server}, args...)...)
+}
+
+// holds waits until a JavaScript expression is true.
+func (p page) holds(expression string) {
+	p.Helper()
+	if err := chromedp.Run(p.ctx, chromedp.Poll(expression, nil, chromedp.WithPollingTimeout(pageTimeout))); err != nil {
+		p.Fatalf("%s: %v", expression, err)
+	}
+}
+
+func TestConsolePromptsForTokenWhenLoginIsRequired(t *testing.T) {
+	d := startSmall(t)
+	token := d.seqctl(t, "", "user", "add", "ann", "--role", "admin")
+	p := d.open(t, "#overview")
 	p.sees("#login p", "needs a login")
 	p.sees("#login-help", "seqctl user add")
 	p.do(chromedp.SendKeys("#login input", "wrong", chromedp.ByQuery))

@@ -39,6 +39,9 @@ func TestTopViewShowsTheBusiestKeysAsText(t *testing.T) {
 	p.checkAccessibility("the busiest keys")
 	p.look("top")
 
+	p.run(`window.focused = document.querySelector("#busiest a"); focused.focus()`)
+	p.holds(`!focused.isConnected && document.activeElement.matches("#busiest a")`)
+
 	// The script clicks, because each update replaces the link.
 	p.do(chromedp.Poll(`[...document.querySelectorAll("#busiest a")].some(a => a.textContent.startsWith("<img") && !a.click())`, nil, chromedp.WithPollingTimeout(pageTimeout)))
 	p.sees("#facts", "served by")
@@ -76,6 +79,9 @@ func TestTopViewIsForOperatorsAndShowsRefusals(t *testing.T) {
 	p.sees("#login p", "needs a login")
 	p.logIn(reader)
 	p.sees("#top-note", "this needs operate")
+	p.run(`location.hash = "#overview"`)
+	p.holds(`document.querySelector("#sets [data-rebalance]")?.disabled && document.querySelector("#verdict").textContent === "Every key is served"`)
+	p.run(`location.hash = "#top"`)
 
 	p.click("#account")
 	p.sees("#login p", "needs a login")

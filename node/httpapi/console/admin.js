@@ -32,9 +32,12 @@ async function carryOut(path, body, done) {
     const text = done(await api("v1/admin/" + path, body, 60e3));
     tell(`${clock(Date.now())}  ${text}`);      // it may not be so any more when it is read
   } catch (e) {
-    tell(e.remedy ? `${e.message}: ${e.remedy}.` : "No answer: it may or may not have been done.");
+    tell(e.status === 403 ? `${e.message}.` : e.remedy ? `${e.message}: ${e.remedy}.` : "No answer: it may or may not have been done.");
   }
 }
+
+/** Reports whether the buttons that change the cluster are of no use at present. */
+export const cannotOperate = () => cluster.stale || !!cluster.status?.read_only;
 
 export const takes = n => !["draining", "drained", "leaving", "silent", "unknown"].includes(n.state);
 const names = nodes => nodes.length > 3 ? `${nodes.length} other nodes` : nodes.map(n => n.id).join(" and ");

@@ -19,23 +19,57 @@ let view = "";
 const development = document.documentElement.dataset.first === "try";
 $('nav a[href="#try"]').hidden = !development;
 
+/**
+ * Decodes a part of the address. A part that was typed by hand may have a percent sign that escapes nothing.
+ * @param {string} part
+ */
+function decode(part) {
+  try {
+    return decodeURIComponent(part);
+  } catch {
+    return part;
+  }
+}
+
 function route() {
-  const [want, space, ...name] = decodeURIComponent(location.hash.slice(1)).split("/");
+  const [want, space = "", ...name] = location.hash.slice(1).split("/").map(decode);
   view = ["overview", "top", "key"].includes(want) || (want === "try" && development) ? want : document.documentElement.dataset.first;
   for (const s of $$("main > section")) s.hidden = s.id !== "view-" + view;
   for (const a of $$("nav a")) a.hash === "#" + view ? a.setAttribute("aria-current", "page") : a.removeAttribute("aria-current");
   if (view !== "key") key.close();
   else if (name.length) key.open(name.join("/"), space);
-  else key.open(space || "42");      // a single word is a key without its space
+  else key.open(space);      // a single part is a key without its space
+  refreshKey();
   if (view === "top") top.refresh();
   if (view === "try") trial.refresh();
   document.title = { overview: "seqsvr", top: "Top · seqsvr", key: `${key.shown()?.name ?? "Key"} · seqsvr`, try: "Try it · seqsvr" }[view];
   paint();
 }
 
+async function refreshKey() {
+  if (view !== "key") return;
+  await key.refresh();
+  paint();
+}
+
+// paintPulse says "Live" only while both the status and the key that is shown are current.
+function paintPulse() {
+  const k = key.shown(), stale = cluster.stale || key.isStale(), at = Math.min(cluster.at, k ? k.at ?? 0 : Infinity);
+  const failed = cluster.refusal || k?.failure;
+  document.documentElement.classList.toggle("stale", stale && !!(at || failed || cluster.stale));
+  put($("#pulse"), !at ? failed ? "No data" : "Connecting" : stale ? `${Math.round((Date.now() - at) / 1000)} s old` : "Live");
+}
+
+// age runs beside look, which can wait for hours: for a login, or while the tab is hidden.
+function age() {
+  if (document.hidden) return;
+  cluster.stale ||= cluster.at > 0 && Date.now() - cluster.at > staleAfter + every;
+  if (cluster.stale || view === "key") paint();
+  refreshKey();
+}
+
 function paint() {
-  document.documentElement.classList.toggle("stale", cluster.stale);
-  put($("#pulse"), !cluster.at ? cluster.refusal ? "No data" : "Connecting" : cluster.stale ? `${Math.round((Date.now() - cluster.at) / 1000)} s old` : "Live");
+  paintPulse();
   account.paint(cluster.status?.session_user);
   put($("#cluster"), cluster.status?.cluster ?? "");
   if (view === "overview") { overview.paint(); events.paint(); plots.paint(); }
@@ -59,7 +93,6 @@ async function look() {
         if (view === "key" && hasChat() && !knewChat && location.hash.split("/").length < 3) route();      // it chooses the space
         if (view === "overview") { events.refresh(); plots.refresh(); }
         if (view === "top") top.refresh();
-        if (view === "key") key.refresh();
         if (view === "try") trial.refresh();
       } catch (e) {
         cluster.refusal = e.kind ? e : null;
@@ -80,12 +113,15 @@ document.addEventListener("click", e => {
 });
 $("#find").addEventListener("submit", e => {
   e.preventDefault();
-  const hash = "#key/" + encodeURI($("#q").value.trim().replace(/\s+/, "/"));
+  const hash = "#key/" + key.parse($("#q").value).map(encodeURIComponent).join("/");
   if (location.hash === hash) route(); else location.hash = hash;
 });
+// A browser may forbid storage. The theme then lasts until the next reload.
+try { document.documentElement.style.colorScheme = localStorage.getItem("theme") ?? ""; } catch { /* see above */ }
 $("#theme").addEventListener("click", () => {
   const root = document.documentElement.style, dark = (root.colorScheme || (matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light")) === "dark";
   root.colorScheme = dark ? "light" : "dark";
+  try { localStorage.setItem("theme", root.colorScheme); } catch { /* see above */ }
 });
 document.addEventListener("keydown", e => {
   if (e.key !== "/" || e.target.matches("input") || $("#ask").open) return;
@@ -108,4 +144,6 @@ $("#sets").addEventListener("toggle", () => {
 setTimeout(() => {
   route();
   look();
+  setInterval(age, every);
+  document.addEventListener("visibilitychange", age);
 });

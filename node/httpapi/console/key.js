@@ -1,15 +1,60 @@
-// One key: who serves it, where it is, its holes, live.
-import { $, api, clock, cluster, esc, fill, hasChat, num, put } from "./lib.js";
+// One key: its last number, who serves it, and its gaps.
+// The page polls. A stream would hold one of the browser's six connections to the node, in every tab.
+import { $, api, clock, cluster, esc, fill, hasChat, num, put, spaces } from "./lib.js";
 
-let key = null;     // { space, name, current, last, route, gaps }, the last two once they are known
-let events = null;
+const freshFor = 3500;      // how long an answer counts as the key's present state
+
+/**
+ * @typedef {object} Key
+ * @property {string} space
+ * @property {string} name
+ * @property {{n: bigint, seen?: number}[]} last The latest values. The first one has no time, because it may be of any age.
+ * @property {bigint} [current]
+ * @property {{from: string, to: string, cause?: string}[]} [gaps] They were read after current, so none below it is missing.
+ * @property {number} [at] When current arrived.
+ * @property {string} [failure] Why the latest attempt to read the key has failed.
+ * @property {{set: string, owner?: string, section: number, epoch: number}} [route]
+ * @property {boolean} [asking]
+ */
+
+/** @type {Key | null} */
+let key = null;
 
 export const shown = () => key;
 
+/** Reports whether a key is shown without its present number. */
+export const isStale = () => !!key && (!!key.failure || !key.at || Date.now() - key.at > freshFor);
+
 export function close() {
-  events?.close();
-  key = events = null;
+  key = null;
+  $("#record").innerHTML = "";
 }
+
+/**
+ * Reads the search field: a key, or a space and a key. The key may be a JSON string, which can express any name.
+ * @param {string} text
+ * @returns {string[]} the key, after its space if the text has one
+ */
+export function parse(text) {
+  const [, first, rest] = text.trim().match(/^([^\s"]+)\s+(.*)$/s) ?? [];
+  const known = spaces(), hasSpace = first && (known.includes(first) || !known.length);
+  return hasSpace ? [first, unquote(rest)] : [unquote(text.trim())];
+}
+
+/** @param {string} text */
+function unquote(text) {
+  try {
+    return text.startsWith('"') ? JSON.parse(text).toWellFormed() : text;
+  } catch {
+    return text;
+  }
+}
+
+/**
+ * Quotes a name that the search field would otherwise alter.
+ * @param {string} name
+ */
+const quote = name => /^["\s]|\s$|[\r\n]/.test(name) ? JSON.stringify(name) : name;
 
 // open shows a key. The name is used as it is, because slashes and white space can be part of it.
 export function open(name, space = "") {
@@ -17,70 +62,58 @@ export function open(name, space = "") {
   const of = space || (/^\d+$/.test(name) ? "uid" : hasChat() ? "chat" : "conv");
   put($("#hint"), `Enter a uid, such as 42, or a space and a key, such as ${hasChat() ? "chat" : "conv"} si_1_2.`);
   $("#hint").classList.remove("wrong");
+  $("#q").value = name && `${of} ${quote(name)}`;
   if (!name) return;
-  $("#q").value = `${of} ${name}`;
-  key = { space: of, name, gaps: null, last: [] };
+  key = { space: of, name, last: [] };
   $("#record").innerHTML = `
-    <div class="now"><div><p>Last number of <b>${esc(of)} ${esc(name)}</b><span id="asof"></span></p><h1 class="big" id="big">…</h1></div><ol class="tape" id="tape" aria-label="Last numbers"></ol></div>
+    <div class="now"><div><p>Last number of <b>${esc(of)} ${esc(quote(name))}</b><span id="asof"></span></p><h1 class="big" id="big">…</h1></div><ol class="tape" id="tape" aria-label="Last numbers seen"></ol></div>
     <dl class="figures part" id="facts"></dl>
     <div class="part"><h2>Declared gaps</h2><div class="life" id="life" aria-hidden="true"></div><ul class="holes" id="holes"></ul></div>`;
-  watch(key);
-  refresh();
 }
 
-const query = k => `space=${encodeURIComponent(k.space)}&key=${encodeURIComponent(k.name)}`;
-
-function watch(k) {
-  events = new EventSource("v1/watch?" + query(k));
-  events.onmessage = e => {
-    const { current } = JSON.parse(e.data);
-    if (k !== key || current === k.current) return;
-    if (k.current !== undefined || current > 0) k.last = [...k.last, { n: current, at: Date.now() }].slice(-8);
-    k.current = current;
-    paint();
-  };
-}
-
-// refresh asks for what the stream does not tell.
+/** Reads the key again, unless an earlier call still waits. */
 export async function refresh() {
   const k = key;
   if (!k || k.asking) return;
   k.asking = true;      // answers can take seconds where nobody serves the key
+  const query = `?space=${encodeURIComponent(k.space)}&key=${encodeURIComponent(k.name)}`;
   try {
-    k.route = await api("v1/route?" + query(k));
-    if (k === key) paint();
-    k.gaps = (await api("v1/gaps?" + query(k))).gaps;
+    k.route = await api("v1/route" + query);
+    // JavaScript would round JSON numbers above 2^53.
+    const current = BigInt((await api(`v1/current${query}&numbers=string`)).current), at = Date.now();
+    const { gaps } = await api(`v1/gaps${query}&numbers=string`);
+    const follows = k.current !== undefined && current >= k.current;      // A new cluster or a recovery can lower it.
+    if (!follows) k.last = current ? [{ n: current }] : [];
+    else if (current > k.current) k.last = [...k.last, { n: current, seen: at }].slice(-8);
+    Object.assign(k, { current, gaps, at, failure: "" });
   } catch (e) {
+    k.failure = e.kind ? e.message : "no answer";
     if (e.kind === "invalid_argument" && k === key) {
       close();
       put($("#hint"), e.message);
       $("#hint").classList.add("wrong");
-      $("#record").innerHTML = "";
     }
   }
   k.asking = false;
-  if (k === key) paint();
 }
 
 export function paint() {
   const k = key;
   if (!k) return;
   const set = cluster.status?.sets.find(s => s.name === k.route?.set), served = k.route?.owner && set?.served !== false;
-  put($("#asof"), cluster.stale ? ` as of ${clock(cluster.at)}` : k.route && !served ? " (unavailable)" : "");
-  if (k.current !== undefined) {
-    const text = num(k.current), big = $("#big"), old = big.textContent;
-    if (old !== text) big.innerHTML = [...text].map((c, i) => old !== "…" && old[i] !== c ? `<i>${c}</i>` : c).join("");
-    big.style.setProperty("--long", text.length);
-  }
-  fill($("#tape"), k.last.map(l => `<li><span>${num(l.n)}</span><time>${clock(l.at, true)}</time></li>`).join(""));
+  put($("#asof"), (isStale() && k.at ? ` as of ${clock(k.at)}` : "") + (k.failure ? ` (unavailable: ${k.failure})` : ""));
   const r = k.route;
-  if (!r) return;
-  fill($("#facts"), Object.entries({ "served by": served ? r.owner : "no owner", Set: r.set, section: r.section, epoch: r.epoch })
+  if (r) fill($("#facts"), Object.entries({ "served by": served ? r.owner : "no owner", Set: r.set, section: r.section, epoch: r.epoch })
     .map(([t, d]) => `<div><dt class="small">${t}</dt><dd>${esc(d)}</dd></div>`).join(""));
-  if (!k.gaps) return;
-  let at = 0, life = "";
-  for (const h of k.gaps) { life += `<i style="flex:${h.from - at}"></i><i class="gone" style="flex:${h.to - h.from + 1}"></i>`; at = h.to; }
-  fill($("#life"), k.current > at ? life + `<i style="flex:${k.current - at}"></i>` : life);
+  if (k.current === undefined) return;
+  const text = num(k.current), big = $("#big"), old = big.textContent;
+  if (old !== text) big.innerHTML = [...text].map((c, i) => old !== "…" && old[i] !== c ? `<i>${c}</i>` : c).join("");
+  big.style.setProperty("--long", text.length);
+  big.classList.toggle("old", isStale());
+  fill($("#tape"), k.last.map(l => `<li><span>${num(l.n)}</span>${l.seen ? `<time>seen ${clock(l.seen)}</time>` : ""}</li>`).join(""));
+  let at = 0, life = "";      // The bar is only a picture, so it may round.
+  for (const h of k.gaps) { life += `<i style="flex:${h.from - at}"></i><i class="gone" style="flex:${h.to - h.from + 1}"></i>`; at = Number(h.to); }
+  fill($("#life"), k.current > at ? life + `<i style="flex:${Number(k.current) - at}"></i>` : life);
   fill($("#holes"), k.gaps.map(h => `<li><span>${num(h.from)} – ${num(h.to)}</span><span>${esc(h.cause || "")}</span></li>`).join("")
     || `<li class="none">${k.current ? `None. Every number from 1 to ${num(k.current)} was issued.` : "None: it has no number yet."}</li>`);
 }

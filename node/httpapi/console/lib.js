@@ -3,7 +3,7 @@ import { logIn } from "./account.js";
 
 export const $ = (sel, el = document) => el.querySelector(sel);
 export const $$ = (sel, el = document) => [...el.querySelectorAll(sel)];
-export const num = n => (typeof n === "string" ? n : String(Math.floor(n))).replace(/\B(?=(\d{3})+$)/g, "\u202f");
+export const num = n => String(typeof n === "number" ? Math.floor(n) : n).replace(/\B(?=(\d{3})+$)/g, "\u202f");
 export const esc = s => String(s).replace(/[&<>"']/g, c => `&#${c.charCodeAt()};`);
 export const sleep = ms => new Promise(done => setTimeout(done, ms));
 export const sum = (list, f) => list.reduce((total, x) => total + f(x), 0);
@@ -13,10 +13,17 @@ export const fill = (el, html) => { if (el.filled !== html) { el.filled = html; 
 export const calm = matchMedia("(prefers-reduced-motion: reduce)");
 
 // The cluster as it was when a node answered last: the page shows nothing else.
-// refusal is the problem that the node answered with since then, if any.
-export const cluster = { status: null, at: 0, stale: false, refusal: null };
+// refusal is the problem that the node answered with since then, if any. id is that of the cluster that gave the latest answer of any kind.
+export const cluster = { status: null, at: 0, stale: false, refusal: null, id: "" };
+/**
+ * Lists the live spaces, which are those in the Sets' ranges.
+ * @returns {string[]}
+ */
+export const spaces = () => cluster.status?.sets.flatMap(s => s.ranges ?? []).map(range => range.split(":")[0]) ?? [];
+/** @param {string} space */
+export const isExact = space => cluster.status?.sets.some(s => s.facts.exact_spaces?.includes(space)) ?? false;
 // The manual's examples use the exact space chat, where the cluster has it.
-export const hasChat = () => cluster.status?.sets.some(s => s.facts.exact_spaces?.includes("chat")) ?? false;
+export const hasChat = () => isExact("chat");
 export const allocs = () => cluster.status?.sets.flatMap(s => s.allocs.map(n => ({ ...n, set: s }))) ?? [];
 
 /**
@@ -55,6 +62,7 @@ export async function api(path, body, timeout = 8000) {
   const answer = await fetch(path, options), value = await answer.json();
   if (answer.status === 401 && await logIn(value.detail)) return api(path, body, timeout);
   if (!answer.ok) throw Object.assign(new Error(value.detail), value);
+  cluster.id = answer.headers.get("Seqsvr-Cluster-Id") || cluster.id;
   return value;
 }
 

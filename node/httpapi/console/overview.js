@@ -2,7 +2,7 @@
 import { $, $$, calm, clock, cluster, cmd, esc, fill, num, put, sleep, sum } from "./lib.js";
 import { bar, perCell, size } from "./bar.js";
 import { briefList, compareNames, describeRanges, few } from "./brief.js";
-import { takes } from "./admin.js";
+import { cannotOperate, takes } from "./admin.js";
 
 const samples = 60;         // of the rate, one a second
 const freshFor = 2500;      // how long a section that came is shown as new
@@ -24,7 +24,7 @@ export function paint() {
   fill($("#moves"), s.moves.map(m => `<div class="move" style="--done:${Math.min(1, m.keys / Math.max(1, m.keys_total))}">
     <h2>Moving ${esc(describeRanges(m.ranges))} from Set ${esc(m.from)} to ${esc(m.to)}</h2>
     <p>${esc(m.state)}, ${num(m.keys)}${m.keys_total ? " of about " + num(m.keys_total) : ""} keys${m.eta_seconds >= 1 ? `, ${num(m.eta_seconds)} s left` : ""}${m.reason ? `: ${esc(m.reason)}` : ""}</p>
-    <button class="btn quiet" data-abort="${m.id}" ${cluster.stale ? "disabled" : ""}>Abort</button></div>`).join(""));
+    <button class="btn quiet" data-abort="${m.id}" ${cannotOperate() ? "disabled" : ""}>Abort</button></div>`).join(""));
   const many = s.sets.length > setsOpen;
   if (many !== $("#sets").classList.contains("many")) {     // of many Sets, what happened tells more than the Sets do
     $("#sets").classList.toggle("many", many);
@@ -73,7 +73,7 @@ function grouped(list) {
 function paintProblems(list) {
   fill($("#problems"), list.map(p => `
     <div class="problem ${p.bad ? "bad" : ""}"><div><h2>${esc(p.what)}</h2><p>${esc(p.why)}</p></div>
-    <p class="mend">${cmd(p.command)}${p.command === "seqctl rebalance" && !cluster.stale ? `<button class="btn" data-rebalance="${esc(p.set)}">Rebalance</button>` : ""}</p></div>`).join(""));
+    <p class="mend">${cmd(p.command)}${p.command === "seqctl rebalance" && !cannotOperate() ? `<button class="btn" data-rebalance="${esc(p.set)}">Rebalance</button>` : ""}</p></div>`).join(""));
 }
 
 // paintRefusal says why there is no status yet.
@@ -186,7 +186,7 @@ function paintSet(s, el, i, busiest, follow) {
     $("i", li).style.setProperty("--behind", lag > 0 ? "3px" : "0px");
   });
   put($(".answer", el), cluster.status.sets.length > 1 ? answer(s.allocs) : "");
-  $("[data-rebalance]", el).disabled = cluster.stale || !s.served;
+  $("[data-rebalance]", el).disabled = cannotOperate() || !s.served;
   const open = s.allocs.filter(takes).length, largest = Math.max(0, ...s.allocs.map(n => n.sections)) / perCell(s.sections);
   $(".nodes ul", el).classList.toggle("tight", largest > 720);
   const before = s.allocs.map(n => past.get(n.id)?.sections ?? n.sections);
@@ -222,9 +222,9 @@ function paintNode(el, set, n, open, peak) {
   const b = $("button", el), back = n.state === "draining" || n.state === "drained";
   put(b, back ? "Undrain" : "Drain");
   b.setAttribute("aria-label", `${b.textContent} ${n.id}`);
-  b.title = back ? `Assign sections to ${n.id} again` : `Move all sections off ${n.id} without gaps`;
+  b.title = cluster.status.read_only ? "This needs the role operate" : back ? `Assign sections to ${n.id} again` : `Move all sections off ${n.id} without gaps`;
   b.dataset.node = n.id;
-  b.disabled = cluster.stale || !set.served || !back && (!takes(n) || open < 2);
+  b.disabled = cannotOperate() || !set.served || !back && (!takes(n) || open < 2);
 }
 
 // Sections travel along a wire from the end of one bar to the end of the other.

@@ -1,6 +1,6 @@
 // @ts-check
 // The busiest keys, spaces and users, and the slow requests. Only operators get them.
-import { $, api, clock, cluster, esc, fill, num, put, sleep } from "./lib.js";
+import { $, $$, api, clock, cluster, esc, fill, num, put, sleep } from "./lib.js";
 
 /** @typedef {{space?: string, key?: string, user?: string, users?: string[], per_second: number, refused_per_second: number}} Row */
 /** @typedef {{ended: string, node: string, operation?: string, space?: string, keys?: number, user?: string, result?: string, total_ms: number, cause: string, causes_ms: Record<string, number>}} Slow */
@@ -86,9 +86,13 @@ function slowNote() {
 /** Draws the last known lists. */
 export function paint() {
   put($("#top-note"), note());
+  const focused = $("#busiest a:focus")?.getAttribute("href");
   fill($("#busiest"), !report ? "" : table("keys", report.keys, [["Key", keyLink], space, ["Users", usersOf], ...rates])
     + table("spaces", report.spaces, [space, ["Users", usersOf], ...rates])
     + table("users", report.users, [["User", row => esc(row.user)], ...rates]));
+  // An update replaces the links. If the focused key has left the list, the keyboard continues at the first one.
+  const links = $$("#busiest a");
+  if (focused) (links.find(a => a.getAttribute("href") === focused) ?? links[0])?.focus({ preventScroll: true });
   put($("#slow-note"), slowNote());
   fill($("#slow"), table("slow", report?.slow ?? [], slowColumns, "Slow requests"));
 }

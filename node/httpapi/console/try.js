@@ -1,38 +1,71 @@
 // Two phones in one conversation, which this cluster really numbers. The messages
 // themselves stay in this page: they are the chat system's part.
-import { $, $$, api, calm, cluster, esc, fill, hasChat, num, put, sleep, uuid } from "./lib.js";
-import { takes } from "./admin.js";
+import { $, $$, api, calm, cluster, esc, fill, isExact, num, put, sleep, spaces, uuid } from "./lib.js";
+import { cannotOperate, takes } from "./admin.js";
 
-export const conversation = "try_" + uuid().slice(0, 6);
-// The space is chosen once the cluster's spaces are known. Each kind has a page of its own, which starts afresh.
-export let space = "";
-const exact = () => space === "chat";
+// The space and its key are chosen once the cluster's spaces are known. Each kind has a page of its own, which starts afresh.
+export let space = "", conversation = "";
+const exact = () => isExact(space);
 function chooseSpace() {
-  if (space || !cluster.status?.sets.some(s => s.facts.exact_spaces)) return;
-  space = hasChat() && new URLSearchParams(location.search).get("kind") !== "ordinary" ? "chat" : "conv";
-  $("#kinds").hidden = !hasChat();
+  if (space || !cluster.status?.sets.some(s => s.served)) return;
+  const exactSpace = ["chat", "conv"].find(isExact), ordinarySpace = ["uid", "conv"].find(name => spaces().includes(name) && !isExact(name));
+  const wantsOrdinary = new URLSearchParams(location.search).get("kind") === "ordinary";
+  space = (wantsOrdinary ? ordinarySpace ?? exactSpace : exactSpace ?? ordinarySpace) ?? "conv";
+  // A uid of ten digits is unlikely to be one that the user has tried out.
+  conversation = space === "uid" ? String(1e9 + Math.floor(Math.random() * 1e9)) : "try_" + uuid().slice(0, 6);
+  $("#kinds").hidden = !exactSpace || !ordinarySpace;
   $(exact() ? "#exact" : "#ordinary").setAttribute("aria-current", "true");
 }
 
-const stored = new Map();       // messages by number
+const stored = new Map();       // messages by number, which is a BigInt
+let unstored = 0;               // how many messages have asked for a number, and are not in stored yet
 const phones = ["Mira", "Jon"].map((name, i) => ({ name, el: $("#phone" + i), has: new Map(), drafts: [], shown: new Set(), asked: new Set() }));
 const lines = ["Dinner?", "Where?", "Luigi’s", "Eight?", "Fine", "Ana too?", "Sure", "Table’s booked", "Great", "Bring cash", "Will do", "Raining", "Taxi then", "On my way", "Me too"];
-let spoken = 0, last = 0, owner = "", pair = [];
+let spoken = 0, last = 0n, owner = "", pair = [];
 let lost = null;                // the machine that was ended from this page: { id, is, lease, until }
 
 const line = p => { const i = p && $("input", p.el), typed = i?.value.trim(); if (i) i.value = ""; return typed || lines[spoken++ % lines.length]; };
-const say = text => put($("#say"), text);
+const invitation = $("#say").textContent;
+let headlineHolds = () => true;
+/**
+ * Sets the headline.
+ * @param {string} text
+ * @param {() => boolean} [holds] for a text about a passing state: whether that state still lasts
+ */
+function say(text, holds = () => true) {
+  headlineHolds = holds;
+  put($("#say"), text);
+}
+
+/** @param {Iterable<bigint>} numbers */
+const highest = numbers => [...numbers].reduce((a, b) => a > b ? a : b, 0n);
+
+// A new cluster numbers the conversation from 1 again, so the old messages must go.
+let clusterID = "";
+function noticeNewCluster() {
+  if (clusterID && clusterID !== cluster.id) {
+    stored.clear();
+    [last, lost] = [0n, null];
+    for (const p of phones) { p.has.clear(); p.shown.clear(); p.asked.clear(); drawPhone(p); }
+    say("This is a new cluster, so the conversation starts again.");
+  }
+  clusterID = cluster.id;
+}
 
 // The whole of what a chat system does to number a message. The message's id makes
 // the call repeatable: however often it is sent, there is one number.
 async function number(id) {
   while (!space) await sleep(100);
+  let retrying = true;
   for (;;) {
     try {
-      return await api("v1/alloc", { space, key: conversation, request_id: id });
+      const r = await api("v1/alloc?numbers=string", { space, key: conversation, request_id: id });
+      retrying = false;
+      noticeNewCluster();
+      return { n: BigInt(r.first), hole: r.hole, clusterID };
     } catch (e) {
-      if (e.kind === "invalid_argument") throw e;
-      say("No answer. Retrying with the same request ID, so the message cannot get two numbers.");
+      if (["invalid_argument", "unauthorized", "exhausted"].includes(e.kind)) throw e;
+      say("No answer. Retrying with the same request ID, so the message cannot get two numbers.", () => retrying);
       await sleep(700);
     }
   }
@@ -40,17 +73,27 @@ async function number(id) {
 
 // send numbers a message and delivers it, but not before shown. Lost: not to the other phone.
 async function send(from, text, lost, shown) {
-  const draft = { text, from }, numbered = number(uuid());
+  const draft = { text, from }, dropDraft = () => { from.drafts = from.drafts.filter(d => d !== draft); drawPhone(from); };
   from.drafts.push(draft); drawPhone(from);
-  await token(from.el, "", false);
-  await shown;
-  const r = await numbered, m = { ...draft, n: r.first, prev: r.prev, hole: r.hole };
-  stored.set(m.n, m);
-  last = Math.max(last, m.n);
+  unstored++;
+  let m;
+  try {
+    const [numbered] = await Promise.all([number(uuid()), token(from.el, "", false), shown]);
+    m = { ...draft, ...numbered };
+  } catch (e) {
+    dropDraft();
+    throw e;
+  } finally {
+    unstored--;
+  }
+  if (m.clusterID === clusterID) {
+    stored.set(m.n, m);
+    last = highest([last, m.n]);
+  }
   drawService();
   await Promise.all(phones.map(async p => {
     if (!await token(p.el, num(m.n), true, lost && p !== from)) return;
-    if (p === from) p.drafts.splice(p.drafts.indexOf(draft), 1);
+    if (p === from) dropDraft();
     receive(p, m);
   }));
   return m;
@@ -58,17 +101,18 @@ async function send(from, text, lost, shown) {
 
 // Each message names the one before it. What a phone lacks then, it fetches.
 function receive(p, m) {
+  if (stored.get(m.n) !== m) return;      // It is from the cluster before this one.
   p.has.set(m.n, m);
   drawPhone(p);
   for (const n of missing(p)) fetchOne(p, n);
 }
 
 // before is the message that one follows. In a declared hole the chat's store knows where the issued ones end.
-const before = m => m.hole ? Math.max(0, ...[...stored.keys()].filter(n => n < m.n)) : m.n - 1;
+const before = m => m.hole || m.foreign ? highest([...stored.keys()].filter(n => n < m.n)) : m.n - 1n;
 
 // missing is the newest message that a phone knows of and lacks. What came before that one, it will say itself.
 function missing(p) {
-  let n = Math.max(0, ...p.has.keys());
+  let n = highest(p.has.keys());
   while (p.has.has(n)) n = before(p.has.get(n));
   return n > 0 ? [n] : [];
 }
@@ -77,31 +121,38 @@ async function fetchOne(p, n) {
   if (p.asked.has(n)) return;
   p.asked.add(n);
   await sleep(1400);
-  while (!stored.has(n)) await sleep(100);      // numbered, but still on its way to the chat's store
-  if (!p.has.has(n) && await token(p.el, num(n), true)) receive(p, stored.get(n));
+  while (!stored.has(n) && unstored) await sleep(100);      // perhaps numbered, but still on its way to the chat's store
+  if (!p.asked.has(n)) return;      // The cluster is new.
+  // Another client, such as seqctl, has taken the numbers since the previous message.
+  if (!stored.has(n)) stored.set(n, { n, text: "taken by another client", foreign: true });
+  const m = stored.get(n);
+  if (!p.has.has(n) && await token(p.el, num(n), true)) receive(p, m);
 }
 
 function drawPhone(p) {
-  const rows = [...p.has.values()].map(m => ({ at: m.n, n: num(m.n), text: m.text, own: m.from === p }));
+  const rows = [...p.has.values()].map(m => ({ at: m.n, n: num(m.n), text: m.text, own: m.from === p, kind: m.foreign ? "foreign" : "" }));
   for (const n of missing(p)) rows.push({ at: n, n: num(n), text: "missing", kind: "lost" });
-  for (const m of p.has.values()) if (m.hole && before(m) < m.n - 1) rows.push({ at: m.n - .5, kind: "hole", text: skipped(m, "–") + " skipped" });
-  rows.sort((a, b) => a.at - b.at);
+  for (const m of p.has.values()) if (m.hole && before(m) < m.n - 1n) rows.push({ at: m.n - 1n, kind: "hole", text: skipped(m, "–") + " skipped" });
+  rows.sort((a, b) => Number(a.at - b.at));
   for (const d of p.drafts) rows.push({ at: d.text, n: "…", text: d.text, own: true, kind: "draft" });
-  if (!$("form", p.el)) p.el.innerHTML = `<header><b>${p.name}</b><span class="small"></span></header><ol class="chat"></ol>
+  if (!$("form", p.el)) p.el.innerHTML = `<header><b>${p.name}</b><span class="small"></span></header><ol class="chat" tabindex="0" aria-label="${p.name}’s messages"></ol>
     <form><input aria-label="${p.name}’s message" maxlength="60" autocomplete="off"><button class="btn">Send</button></form>`;
   for (const q of phones) if ($("input", q.el)) $("input", q.el).placeholder = lines[spoken % lines.length];
   const lacks = missing(p), is = $("header span", p.el);
   put(is, lacks.length ? "missing " + lacks.map(num).join(", ") : p.has.size ? "complete" : "");
   is.classList.toggle("lacks", lacks.length > 0);
-  $(".chat", p.el).innerHTML = rows.slice(-14).map(r => {
+  const chat = $(".chat", p.el), top = chat.scrollTop, atEnd = chat.scrollHeight - top - chat.clientHeight < 24;
+  chat.innerHTML = rows.map(r => {
     const id = r.at + (r.kind || ""), fresh = !p.shown.has(id);
     p.shown.add(id);
     return `<li class="${r.kind || ""} ${r.own ? "own" : ""} ${fresh ? "in" : ""}">${r.kind === "hole" ? "" : `<span class="n">${r.n}</span>`}<span class="b">${esc(r.text)}</span></li>`;
   }).join("");
+  chat.scrollTop = atEnd ? chat.scrollHeight : top;
 }
 
 // drawService shows the node that numbers the conversation, and another one.
 export function drawService() {
+  if (!headlineHolds()) say(invitation);
   const set = cluster.status?.sets.find(s => s.allocs.some(n => n.id === owner));
   if (!set) return;
   const there = id => set.allocs.some(n => n.id === id && takes(n));
@@ -115,12 +166,13 @@ export function drawService() {
     <div class="machine ${id === lost?.id ? lost.is === "killed" ? "killed" : "dark" : id === owner ? "serves" : "spare"}"><b>${esc(id)}</b><output>${id === owner && !(lost?.id === id && lost.lease) ? num(last) : ""}</output>
       <span class="small">${is(id)}</span>${id === lost?.id && lost.lease && id === owner ? `<i class="lease" style="animation-duration:${lost.lease}ms"></i>` : ""}</div>`).join("")}
     </div><p class="disks">${"<i></i>".repeat(set.stores.length)} ${set.stores.length > 1 ? "stores persist" : "store persists"} ${exact() ? "each number" : "its range"}</p>`);
-  for (const b of $$("#faults button")) b.disabled = busy || cluster.stale || b.id !== "lose" && (!!lost || !set.served);
+  for (const b of $$("#faults button")) b.disabled = busy || cluster.stale || b.id !== "lose" && (cannotOperate() || !!lost || !set.served);
 }
 
 let asking = false;
 export async function refresh() {
   chooseSpace();
+  noticeNewCluster();
   if (asking || !space) return;
   asking = true;
   try {
@@ -176,15 +228,18 @@ const faults = {
     drawService();
     say(`${id} is off, and its memory is gone. ${exact() ? "The stores have every number." : "Now its lease has to expire."}`);
     const { ms } = await api("v1/dev/unplug", { node: id });
-    lost.until = began + ms;
-    const moved = (async () => { while (owner === id) { await sleep(100); await refresh(); } return Date.now() - began; })();
+    const until = began + ms;
+    if (lost) lost.until = until;
+    // If no other node can take the key, it stays with this one until the power is back.
+    const moved = (async () => { while (owner === id && Date.now() < until) { await sleep(100); await refresh(); } return Date.now() - began; })();
     const [m, gone] = await Promise.all([send(phones[0], line(phones[0]), false, moved), moved]);
-    if (exact()) say(`${owner} continues at ${num(m.n)}. ${m.n === before(m) + 1 && !m.hole ? "No number is skipped." : declared(m)}`);
-    else say(`${owner} took over after ${took(gone)} and continues at ${num(m.n)}. ${m.hole && before(m) < m.n - 1 ? declared(m) : ""}`);
+    await refresh();
+    const next = owner, how = next === id ? "is back, and " : exact() ? "" : `took over after ${took(gone)} and `;
+    say(`${next} ${how}continues at ${num(m.n)}. ${m.hole ? declared(m) : "No number is skipped."}`, () => owner === next && last === m.n);
   },
 };
 const took = ms => `${(ms / 1000).toFixed(1)} s`;
-const skipped = (m, to) => `${num(before(m) + 1)} ${to} ${num(m.n - 1)}`;
+const skipped = (m, to) => `${num(before(m) + 1n)} ${to} ${num(m.n - 1n)}`;
 const declared = m => `It declares the gap ${num(m.hole.from)} to ${num(m.hole.to)}. A gap can hold messages, so readers read through it.`;
 
 let busy = false;
@@ -194,6 +249,7 @@ async function fault(name) {
   try {
     await faults[name]();
   } catch (e) {
+    lost = null;
     say(e.message);
   }
   busy = false;
@@ -209,7 +265,7 @@ for (const p of phones) {
     e.preventDefault();
     try {
       const m = await send(p, line(p));
-      if (m.n <= 2) say(m.n === 1 ? "It got 1. The next one gets 2, wherever it comes from." : "Send from the other phone too, or lose a message on the way.");
+      if (m.n <= 2n) say(m.n === 1n ? "It got 1. The next one gets 2, wherever it comes from." : "Send from the other phone too, or lose a message on the way.");
     } catch (err) {
       say(err.message);
     }
