@@ -53,10 +53,12 @@ func explainErrors(c *cobra.Command, explain func(*cobra.Command, error) error) 
 	}
 }
 
-// explainOtherCluster says where the expected cluster ID came from. A node's refusal has no code of its own.
+// explainOtherCluster says where the expected cluster ID came from. A node's refusal has no code of its own, and the
+// failure of another address may hide it.
 func explainOtherCluster(_ *cobra.Command, err error) error {
-	if err == nil || os.Getenv(app.ClusterVariable) == "" || !strings.Contains(err.Error(), "belongs to the cluster with ID") {
+	id, text := os.Getenv(app.ClusterVariable), fmt.Sprint(err)
+	if id == "" || !strings.Contains(text, "belongs to the cluster with ID") && !strings.Contains(text, "no seqsvr answered") {
 		return err
 	}
-	return fmt.Errorf("%w; if the cluster was rebuilt, update or unset %s", err, app.ClusterVariable)
+	return fmt.Errorf("%w; %s allows only the cluster %.64s, so update it after a rebuild", err, app.ClusterVariable, id)
 }
