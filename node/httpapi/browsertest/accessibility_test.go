@@ -83,7 +83,7 @@ func TestConsoleHasNoSeriousAccessibilityViolations(t *testing.T) {
 			p.sees("#verdict", "No answer")
 			p.checkAccessibility("stale")
 			p.run(`location.hash = "#key/uid/42"`)
-			p.sees("#asof", "as of")
+			p.sees("#asof", "unavailable")
 			p.checkAccessibility("a stale key")
 
 			p = open(t, "#overview", noQuorum)

@@ -61,7 +61,7 @@ func TestWriteScreenshotsOfAllViews(t *testing.T) {
 			p.sees("#facts", "served by")
 			shot("key")
 			p.run(`fetch = () => Promise.reject(new Error("cut off"))`)
-			p.sees("#asof", "as of")
+			p.sees("#asof", "unavailable")
 			shot("key-stale")
 			p.run(`location.hash = "#overview"`)
 			p.sees("#verdict", "No answer")
