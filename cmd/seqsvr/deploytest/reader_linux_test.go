@@ -113,7 +113,7 @@ func (n *network) followReplaceRedis() {
 	importOrders := p.next()
 
 	// A reader who overlooks the mapping is told by the import and by the node.
-	n.run(importOrders+" --dry-run", "set redis_databases to 0=uid+chat")
+	n.advice(importOrders+" --dry-run", `set redis_databases to 0=uid\+chat`)
 	n.eventually(redisAsApp + "EXISTS order:north | grep -x 0")
 	n.nodes[0].logged("counts names in space conv, not in chat")
 
