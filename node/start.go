@@ -20,12 +20,12 @@ import (
 // fails with [ErrNoData], and a node with peers copies their data or stays closed.
 func Start(c *config.Combined, log *zap.Logger) (*Combined, error) {
 	log = cmp.Or(log, zap.NewNop())
-	mayHaveLostData, err := checkStart(&c.Store, "seqsvr", log)
+	a := &c.Alloc
+	own, err := a.Security.Open(a.Cluster, a.Node, log)
 	if err != nil {
 		return nil, err
 	}
-	a := &c.Alloc
-	own, err := a.Security.Open(a.Cluster, a.Node, log)
+	mayHaveLostData, err := checkStart(&c.Store, "seqsvr", log)
 	if err != nil {
 		return nil, err
 	}
@@ -43,11 +43,11 @@ func Start(c *config.Combined, log *zap.Logger) (*Combined, error) {
 
 // StartStoreSvr is like Start for the storesvr binary. It also returns the advertised HTTP address.
 func StartStoreSvr(c *config.StoreSvr, log *zap.Logger) (_ *Store, httpAddr string, _ error) {
-	mayHaveLostData, err := checkStart(c, "storesvr", log)
+	own, err := c.Security.Open(c.Cluster, c.Node, log)
 	if err != nil {
 		return nil, "", err
 	}
-	own, err := c.Security.Open(c.Cluster, c.Node, log)
+	mayHaveLostData, err := checkStart(c, "storesvr", log)
 	if err != nil {
 		return nil, "", err
 	}
