@@ -40,6 +40,7 @@ func TestTopViewShowsTheBusiestKeysAsText(t *testing.T) {
 	p.look("top")
 
 	p.run(`window.focused = document.querySelector("#busiest a"); focused.focus()`)
+	p.keepAllocating("another key") // The list must change.
 	p.holds(`!focused.isConnected && document.activeElement.matches("#busiest a")`)
 
 	// The script clicks, because each update replaces the link.

@@ -86,7 +86,7 @@ function slowNote() {
 /** Draws the last known lists. */
 export function paint() {
   put($("#top-note"), note());
-  const focused = $("#busiest a:focus")?.getAttribute("href");
+  const focused = document.activeElement?.closest("#busiest a")?.getAttribute("href");
   fill($("#busiest"), !report ? "" : table("keys", report.keys, [["Key", keyLink], space, ["Users", usersOf], ...rates])
     + table("spaces", report.spaces, [space, ["Users", usersOf], ...rates])
     + table("users", report.users, [["User", row => esc(row.user)], ...rates]));
