@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -23,7 +24,8 @@ type cutoverRig struct {
 
 func newCutoverRig(t *testing.T) *cutoverRig {
 	r := &cutoverRig{t: t, redis: redistest.Start(t, "--repl-diskless-sync-delay", "0")}
-	c := cluster.StartFor(t, cluster.Options{Stores: 1, Sections: 8, Redis: "127.0.0.1:0", LeaseTTL: time.Minute})
+	c := cluster.StartFor(t, cluster.Options{Stores: 1, Sections: 8, Redis: "127.0.0.1:0", LeaseTTL: time.Minute,
+		Alloc: func(c *node.AllocConfig) { c.RedisDatabases = map[int][]string{1: {"conv"}} }})
 	r.server, r.old, r.port = c.Endpoints().RPC, r.connect(r.redis.Addr, 0), r.connect(c.Endpoints().Redis, 0)
 	return r
 }

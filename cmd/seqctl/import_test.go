@@ -67,7 +67,7 @@ func TestImportValidatesFilesAndAdvancesCounters(t *testing.T) {
 	}
 
 	expectRun(t, server, "43,5\n", "import - --db 1", 0, "1 for space uid", "set redis_databases to 1=uid+conv")
-	expectRun(t, server, "43,5\n", "import - --db 1 --redis-databases=", 0, "1 for space conv")
+	expectRun(t, server, "43,5\n", "import - --db 1 --redis-databases=1=conv", 0, "1 for space conv")
 }
 
 func TestExportedCountersContinueWithoutGapsInNewCluster(t *testing.T) {

@@ -57,7 +57,7 @@ func TestRestoreRefusesWhatCouldRepeatNumbers(t *testing.T) {
 	restore := "restore --yes --margin 100 " + file
 	expectRun(t, server, "", restore, 1, "nothing was changed", "--close", "--merge")
 	restore += " --close"
-	const databases = "0=uid+conv,1=conv,2=orders,3=chat"
+	const databases = "0=uid+conv,2=orders,3=chat"
 	expectRun(t, server, "", restore, 1, "nothing was changed", "set redis_databases to "+databases)
 	restore += " --redis-databases " + databases
 

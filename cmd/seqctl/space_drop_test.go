@@ -104,6 +104,8 @@ func TestDropNoticesIDGeneratorsAndLateCallers(t *testing.T) {
 	server := c.Endpoints().RPC
 	for _, kind := range []string{"snowflake", "segment", "timeslot", "session"} {
 		expectRun(t, server, "", "space add "+kind+":name", 0)
+		expectRun(t, server, "", "--space "+kind+" id new "+kind, 2, "has no counters there")
+		expectRun(t, server, "", "--space "+kind+" alloc ids/default/"+kind, 0) // as for a generator that has counted there
 		expectRun(t, server, "", "--space "+kind+" id new "+kind, 0)
 		expectRun(t, server, "", "space drop --yes "+kind, 1, "an ID generator has counted in space "+kind, "--force")
 	}

@@ -324,3 +324,12 @@ func (s Space) Parse(text string) (Key, error) {
 	}
 	return s.UID(uid)
 }
+
+// ParsePadded is like Parse, but accepts a uid with leading zeros. It is for files of existing counters, in which such
+// a row holds numbers that the uid has been given.
+func (s Space) ParsePadded(text string) (Key, error) {
+	if uid, err := strconv.ParseUint(text, 10, 64); err == nil && s.Kind == KindUID {
+		return s.UID(uid)
+	}
+	return s.Parse(text)
+}

@@ -47,3 +47,13 @@ func TestSnowflakesAreSpreadOverAllSections(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAFileMayPadAUID(t *testing.T) {
+	uids := DefaultSpaces()[0]
+	if _, err := uids.Parse("042"); err == nil {
+		t.Error("Parse accepts leading zeros")
+	}
+	if key, err := uids.ParsePadded("042"); err != nil || key.UID() != 42 {
+		t.Errorf("ParsePadded: %v, %v", key, err)
+	}
+}

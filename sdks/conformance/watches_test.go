@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -148,8 +149,8 @@ func TestWatchStartsItsLargeStreamsInTurn(t *testing.T) {
 	})
 }
 
-// TestWatchFollowsANewCluster replaces the cluster at the only address by one with lower counters.
-func TestWatchFollowsANewCluster(t *testing.T) {
+// TestWatchFailsInANewCluster replaces the cluster at the only address by one with lower counters.
+func TestWatchFailsInANewCluster(t *testing.T) {
 	needSDKs(t)
 	forEach(t, "Lower", startDrivers(t), func(t *testing.T, d *driver) {
 		var replaced atomic.Bool
@@ -171,6 +172,9 @@ func TestWatchFollowsANewCluster(t *testing.T) {
 		s.ok("watch", fields{"keys": []string{"a"}}, nil)
 		s.awaitValue("a", 50)
 		replaced.Store(true)
-		s.awaitValue("a", 3)
+		s.awaitUpdate("the other cluster", func(m message) bool { return m.Error != nil && m.Error.Kind == "wrong_cluster" })
+		if slices.ContainsFunc(s.updates(), func(m message) bool { return m.Current == 3 }) {
+			t.Error("the watch has reported a value of the other cluster")
+		}
 	})
 }

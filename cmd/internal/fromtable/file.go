@@ -130,7 +130,7 @@ func (f *file) keyOf(r *counterfile.Reader, row *counterfile.Row) (terms.Key, er
 	case space.Kind == terms.KindUID && row.IsField:
 		return terms.Key{}, fmt.Errorf("space %s has uids, which have no fields", space.Name)
 	case space.Kind == terms.KindUID:
-		return space.Parse(row.Key)
+		return space.ParsePadded(row.Key)
 	case row.Guess != nil:
 		return terms.Key{}, row.Guess
 	case row.IsField:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -123,8 +124,8 @@ func (m *keyMap) key(row counterfile.Row) (client.Key, terms.Key, error) {
 		return m.fingerprintKey(row.Fingerprint)
 	}
 	if uids := m.target.UIDs; m.spaceGiven && uids != nil && !row.IsField {
-		id, err := uids.Parse(row.Key)
-		return client.In(uids.Name, row.Key), id, err
+		id, err := uids.ParsePadded(row.Key)
+		return client.In(uids.Name, strconv.FormatUint(id.UID(), 10)), id, err
 	}
 	c, err := counterIn(m.target, row)
 	if err != nil {
@@ -166,6 +167,6 @@ func (m *keyMap) isPaddedUID(row counterfile.Row, key client.Key) bool {
 	if m.spaceGiven || uids == nil || row.IsField || key.Space() == uids.Name || !strings.HasPrefix(row.Key, "0") {
 		return false
 	}
-	_, err := uids.Parse(row.Key)
+	_, err := uids.ParsePadded(row.Key)
 	return err == nil
 }

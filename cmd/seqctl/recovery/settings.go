@@ -27,7 +27,7 @@ var restoreStep = app.AdminCall{Interrupted: "run the restore again", See: "seqc
 func defaultDatabases(spaces []terms.Space) string {
 	dbs := rediskey.Databases{}
 	for n := range spaces {
-		db, _ := rediskey.Databases{}.Select(n, spaces) // Every space has a database by default.
+		db, _ := rediskey.Databases{}.Select(n, spaces) // A database without a default has no spaces.
 		for _, space := range []*terms.Space{db.UIDs, db.Names} {
 			if space != nil {
 				dbs[n] = append(dbs[n], space.Name)
@@ -42,7 +42,7 @@ func defaultDatabases(spaces []terms.Space) string {
 func (r *restoring) checkDatabases(ctx context.Context, fs *pflag.FlagSet, table *client.Table) error {
 	saved := r.settings().Spaces()
 	for n, space := range saved {
-		before, _ := rediskey.Databases{}.Select(n, saved) // Every space has a database by default.
+		before, _ := rediskey.Databases{}.Select(n, saved) // A database without a default has no spaces.
 		after, _ := rediskey.Databases{}.Select(n, r.plan.Spaces)
 		if r.plan.Drops(space.Name) || keeps(before.UIDs, after.UIDs) && keeps(before.Names, after.Names) {
 			continue

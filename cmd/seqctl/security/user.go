@@ -55,7 +55,7 @@ func userAddCommand(a *app.App) *cobra.Command {
 hash is stored, so it cannot be shown again. A user with a client certificate of the same name
 needs no token. The user "anonymous" applies to callers that have not logged in.
 
-With --env, the token goes into an environment file for the Java, Node.js and Python SDKs, together
+With --env, the token goes into an environment file for the SDKs of all four languages, together
 with the HTTP addresses of the running nodes, the path of the CA file and the cluster ID.`,
 		Example: `  seqctl user add ann --role admin --out ann.token
   seqctl user add im --role allocate --space chat --prefix im: --rate 50000 --out im.token

@@ -60,7 +60,7 @@ func TestAdviceOfImportAndCutover(t *testing.T) {
 		"DatabasesShareASpace": func(n *network) {
 			n.startOldRedis()
 			n.run("redis-cli -h 10.0.0.5 -n 1 SET order:north 30")
-			node, command := n.serve(""), ctlAt(1)+"import --redis 10.0.0.5:6379 --db "
+			node, command := n.serve("--redis-databases 1=conv"), ctlAt(1)+"import --redis 10.0.0.5:6379 --db "
 			n.run(command + "0")
 			n.run(command+"1", "add a space, map one database to it", "import that database again")
 			n.run(ctlAt(1) + "space add staging:name")

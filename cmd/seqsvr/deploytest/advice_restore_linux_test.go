@@ -129,9 +129,7 @@ func TestAdviceOfRestore(t *testing.T) {
 			stop(node)
 			n.startClosed("--spaces uid:uid,orders:name --redis-databases " + mapping)
 			n.run(restore + "saved/b")
-			for db := range 2 {
-				n.run(fmt.Sprintf("test $(redis-cli -h 10.0.0.1 -p 7379 -n %d INCR room) -gt %d", db, issued))
-			}
+			n.run(fmt.Sprintf("test $(redis-cli -h 10.0.0.1 -p 7379 INCR room) -gt %d", issued))
 		},
 		"OpenCluster": func(n *network) {
 			set := lostSet()
