@@ -1,12 +1,9 @@
 package msglog
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -14,90 +11,85 @@ import (
 
 // This file gets the numbers of a delivery.
 
-// numbersMax limits how many numbers a message tries in one conversation. A message needs another number if the
-// table already covers the one that it got, for example because a reader has voided it.
-const numbersMax = 16
+// rangesMax limits how many ranges a run tries. A run needs another range if the table already covers a number
+// of the one that it got, for example because a reader has voided it.
+const rangesMax = 16
 
 // allocStall limits how long a delivery keeps its admission slot while it waits for numbers. An allocation can take
 // much longer, for example if the key's owner has failed. The delivery then frees the slot, so that appends to other
 // conversations can proceed.
 const allocStall = 100 * time.Millisecond
 
-// allocate gets a number for each pending conversation that has none. A conversation that gets no number is removed
-// from pending, and is reported in allocErr or late.
-//
-// It first waits for an admission slot, so that appends in a backlog wait without holding numbers, for which readers
-// would have to wait. The caller frees the slot by calling leave after its transaction.
-func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
-	var targets []*target
+// allocate asks for a range for each run that has none, and reports whether there was such a run. A run that
+// gets no range is late: with more time, or with its caller's own context, it may still get one.
+func (d *delivery) allocate(ctx context.Context, runs []*run) (needed bool) {
+	var asking []*run
 	var requests []client.Request
-	for _, t := range d.pending {
-		if t.seq != 0 {
+	for _, r := range runs {
+		if r.seq != 0 {
 			continue
 		}
-		if t.numbers == numbersMax {
-			d.allocErr = cmp.Or(d.allocErr, fmt.Errorf("%d numbers of %q, up to %d, were all taken: advance its counter beyond the table's, or raise Config.Grace if writers are slow",
-				numbersMax, t.conversation, t.last))
+		needed = true
+		if r.ranges == rangesMax {
+			r.err = fmt.Errorf("%d numbers of %q, up to %d, were all taken: advance its counter beyond the table's, or raise Config.Grace if writers are slow",
+				rangesMax, r.conversation, r.last)
 			continue
 		}
-		// The first allocation uses the message ID as its request ID, so that a repeated append gets the same number.
-		// If that number is taken, the same request ID would only return it again.
-		requestID := d.id
-		if t.numbers > 0 {
-			requestID = rand.Text()
-		}
-		id, _ := client.ParseRequestID(requestID) // checkAppend has validated it
-		targets = append(targets, t)
-		requests = append(requests, client.Request{Key: client.In(d.cfg.Space, t.conversation), N: 1, RequestID: id})
+		asking, requests = append(asking, r), append(requests, r.request(d.cfg.Space))
 	}
-	leave = func() {}
-	if len(targets) > 0 {
-		leave, err = d.admit(ctx)
-		if err != nil {
-			return nil, err
-		}
-		defer time.AfterFunc(allocStall, leave).Stop()
+	if len(asking) == 0 {
+		return needed
 	}
+	defer time.AfterFunc(allocStall, d.leaveAdmission).Stop()
 	if d.allocWait > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = endAfter(ctx, d.allocWait)
 		defer cancel()
 	}
-	began := time.Now()
-	numbers := d.allocAll(ctx, requests)
-	// The allocator may give up a little before its deadline, so any failure after half of allocWait counts as late.
-	waitIsOver := d.allocWait > 0 && time.Since(began) >= d.allocWait/2
-	for i, number := range numbers {
-		mayReturn := errors.Is(number.Err, client.ErrUnavailable) || errors.Is(number.Err, client.ErrUnknownResult)
-		// A client that is busy refuses at once if its queue is longer than allocWait, which is not the caller's limit.
-		tooBrief := d.allocWait > 0 && errors.Is(number.Err, client.ErrBusy)
-		if (number.Err != nil && waitIsOver) || tooBrief || (mayReturn && d.patient) {
-			d.late, d.lateErr = append(d.late, targets[i]), number.Err
+	results, err := d.cfg.Numbers.AllocMany(ctx, requests)
+	now := time.Now()
+	for i, r := range asking {
+		result := client.Result{Err: err}
+		if len(results) > 0 {
+			result = results[i]
+		}
+		if result.Err != nil {
+			r.err, r.late = result.Err, true
 			continue
 		}
-		if number.Err != nil {
-			d.allocErr = cmp.Or(d.allocErr, number.Err)
-			continue
-		}
-		t := targets[i]
-		t.seq, t.last, t.voidGap = number.First, number.First-1, number.Discontinuity != nil
-		t.since = time.Now()
-		t.numbers++
-		d.shares = d.shares && !number.Replayed
+		r.take(result, now)
+		// A replayed number mostly belongs to a duplicate or to a hung message, which would fail the other calls' transaction.
+		r.late = d.shared && result.Replayed
 	}
-	d.pending = slices.DeleteFunc(d.pending, func(t *target) bool { return t.seq == 0 })
-	return leave, nil
+	return true
 }
 
-// admit waits for an admission slot. A fan-out takes an ordinary slot even if it joins a batch, because nothing
-// else limits how many numbers the fan-outs hold in one conversation. A call loses its slot if its batch hangs.
-func (d *delivery) admit(ctx context.Context) (leave func(), err error) {
-	kind, slots := admissionSemaphore, d.appendsMax()
-	if d.shares && !d.inFanOut {
-		kind, slots = sharingSemaphore, d.sharingAppendsMax()
+// request returns the allocation that the run needs.
+//
+// A single message first uses its ID as the request ID, so that a repeated append gets the same number. If that
+// number is taken, the same request ID would only return it again. A longer run must never use a message's ID: after a
+// crash, its caller may repeat it in other groups, and one group could get an older range than the group before it.
+func (r *run) request(space string) client.Request {
+	if r.requestID == [16]byte{} {
+		if len(r.messages) == 1 && r.ranges == 0 {
+			r.requestID, _ = client.ParseRequestID(r.messages[0].ID) // checkAppend has validated it
+		} else {
+			_, _ = rand.Read(r.requestID[:]) // It never fails.
+		}
 	}
-	_, leave, err = enter(ctx, semaphoreKey{db: d.db, kind: kind}, slots)
-	return leave, err
+	r.numbered = r.unstored()
+	return client.Request{Key: client.In(space, r.conversation), N: int64(len(r.numbered)), RequestID: r.requestID}
+}
+
+// take gives the run the range that it has requested.
+func (r *run) take(numbers client.Result, now time.Time) {
+	r.seq, r.last = numbers.First, numbers.First+int64(len(r.numbered)-1)
+	r.neighbors, r.voidGap, r.since = neighbors{below: numbers.First - 1}, numbers.Discontinuity != nil, now
+	r.requestID = [16]byte{}
+	r.ranges++
+	if r.overtakes() { // The counter is below the table's numbers.
+		r.giveUpRange()
+	}
 }
 
 // endAfter returns a context that ends after the given time. If ctx has no deadline, the result has none either, and
@@ -113,32 +105,4 @@ func endAfter(ctx context.Context, wait time.Duration) (context.Context, context
 		timer.Stop()
 		cancel()
 	}
-}
-
-// batchAllocator is the optional method of an Allocator that gives a fan-out all its numbers in one call.
-type batchAllocator interface {
-	AllocMany(context.Context, []client.Request) ([]client.Result, error)
-}
-
-var _ batchAllocator = (*client.Client)(nil)
-
-// allocAll returns a number or an error for each request.
-func (l *Log) allocAll(ctx context.Context, requests []client.Request) []client.Result {
-	results := make([]client.Result, len(requests))
-	batcher, ok := l.cfg.Numbers.(batchAllocator)
-	if ok && len(requests) > 1 {
-		all, err := batcher.AllocMany(ctx, requests)
-		if len(all) == len(requests) {
-			return all
-		}
-		for i := range results {
-			results[i].Err = err
-		}
-		return results
-	}
-	for i, r := range requests {
-		result, err := l.cfg.Numbers.Alloc(ctx, r.Key, client.WithRequestID(r.RequestID))
-		results[i], results[i].Err = result, err
-	}
-	return results
 }

@@ -1,7 +1,6 @@
 package msglog
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -13,6 +12,14 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
+// Entry is a message to append.
+type Entry struct {
+	Conversation, ID string
+	Body             []byte
+	// Columns has values for Config.Columns, as text that the database converts. An absent column is NULL.
+	Columns map[string]string
+}
+
 // Receipt identifies a stored message.
 type Receipt struct {
 	// Seq is the message's number. Do not pass it to Read as a cursor, because messages with lower
@@ -20,14 +27,22 @@ type Receipt struct {
 	Seq int64
 	// Duplicate reports that a message with this ID was stored already. The first body is kept.
 	Duplicate bool
-	// Conflict reports that the duplicate has a different body, so this call's body is not stored.
-	// Do not acknowledge it to the sender. A call with an empty body never conflicts.
+	// Conflict reports that the duplicate has a different body; see ErrConflict.
 	Conflict bool
 }
 
+// ErrConflict means that the conversation has another message with the same ID, so the call's body is not stored.
+// Repeating the call does not help. A call with an empty body never conflicts.
+//
+// AppendMany and AppendBatch return this error only if all their other messages are stored. The receipts
+// tell which messages conflict.
+var ErrConflict = errors.New("another message has this ID, so this one is not stored")
+
 // Append stores a message. Its ID, of 1 to 255 bytes, is unique in the conversation until the message is
-// purged; see Receipt.Conflict. On PostgreSQL, the ID must be UTF-8 without zero bytes. After an
+// purged; see ErrConflict. On PostgreSQL, the ID must be UTF-8 without zero bytes. After any other
 // error the message may be stored; repeat the call with the same ID.
+//
+// To fill Config.Columns, pass one entry to AppendBatch.
 func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) (Receipt, error) {
 	return l.AppendWith(ctx, conversation, id, body, nil)
 }
@@ -40,19 +55,12 @@ func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) 
 // The caller cannot supply its own transaction. The Log needs to roll back when it retries, and
 // needs to see the latest commits.
 func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []byte, with func(tx *sql.Tx, seq int64) error) (Receipt, error) {
-	conversations := []string{conversation}
-	if err := l.checkAppend(conversations, id); err != nil {
-		return Receipt{}, fmt.Errorf("msglog: %w", err)
-	}
-	var receipts [1]Receipt
-	d := delivery{Log: l, id: id, body: body, with: with}
-	err := d.run(ctx, semaphoreKey{l.db, conversationSemaphore, l.cfg.Table, conversation, 0}, targetsOf(conversations, receipts[:]))
-	err = cmp.Or(err, d.allocErr)
+	receipts, err := l.append(ctx, []addressed{{conversation, &Entry{ID: id, Body: body}}}, with)
 	if own, ok := errors.AsType[callerError](err); ok {
 		return Receipt{}, own.error
 	}
 	if err != nil {
-		return Receipt{}, fmt.Errorf("msglog: appending to %q: %w", conversation, err)
+		return receipts[0], fmt.Errorf("msglog: appending to %q: %w", conversation, err)
 	}
 	return receipts[0], nil
 }
@@ -65,41 +73,72 @@ func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []by
 // the others still get the message. After an error, a receipt whose Seq is 0 means that the message may
 // be absent from that conversation; repeat the call with the same ID.
 func (l *Log) AppendMany(ctx context.Context, conversations []string, id string, body []byte) ([]Receipt, error) {
-	receipts := make([]Receipt, len(conversations))
-	if err := l.checkAppend(conversations, id); err != nil {
-		return receipts, fmt.Errorf("msglog: %w", err)
-	}
-	// seqsvr would reject such a name only after earlier transactions had used their numbers.
-	for _, c := range conversations {
-		if len(c) > terms.NameBytesMax || !utf8.ValidString(c) {
-			return receipts, fmt.Errorf("msglog: %w", invalid("the conversation %q is not a key: want UTF-8 of at most %d bytes", c, terms.NameBytesMax))
+	entry, listed := &Entry{ID: id, Body: body}, make(map[string]bool, len(conversations))
+	messages := make([]addressed, len(conversations))
+	for i, c := range conversations {
+		if listed[c] {
+			return make([]Receipt, len(conversations)), fmt.Errorf("msglog: %w", invalid("the conversation %q is listed twice", c))
 		}
+		messages[i], listed[c] = addressed{c, entry}, true
 	}
-	f := fanOut{log: l, id: id, body: body}
-	if err := f.run(ctx, targetsOf(conversations, receipts)); err != nil {
+	receipts, err := l.append(ctx, messages, nil)
+	if err != nil {
 		return receipts, fmt.Errorf("msglog: appending to %d conversations: %w", len(conversations), err)
 	}
 	return receipts, nil
 }
 
+// AppendBatch stores many messages, and returns a receipt for each. A message that it stores gets a higher
+// number than every earlier entry of the same conversation, even if that entry was stored before. Submit
+// a conversation's later entries only after the earlier ones are stored, or given up.
+//
+// The call is not atomic: each conversation succeeds or fails by itself. After an error, a receipt whose Seq
+// is 0 means that the message may be absent. Repeat the entries in the same order, in any grouping. If the
+// database rejects a row, the conversation's other entries fail with it; send them singly to find that row.
+func (l *Log) AppendBatch(ctx context.Context, entries []Entry) ([]Receipt, error) {
+	messages := make([]addressed, len(entries))
+	for i := range entries {
+		messages[i] = addressed{entries[i].Conversation, &entries[i]}
+	}
+	receipts, err := l.append(ctx, messages, nil)
+	if err != nil {
+		return receipts, fmt.Errorf("msglog: appending %d messages: %w", len(entries), err)
+	}
+	return receipts, nil
+}
+
+// addressed is a message for one conversation. The messages of a fan-out point to the same Entry, so that
+// its body is sent to the database once. Nothing reads the Entry's own Conversation.
+type addressed struct {
+	conversation string
+	*Entry
+}
+
 // checkAppend rejects what would otherwise fail after it has used a number.
-func (l *Log) checkAppend(conversations []string, id string) error {
+func (l *Log) checkAppend(messages []addressed) error {
 	if l.cfg.Numbers == nil {
 		return errors.New("appending needs Config.Numbers")
 	}
-	if err := l.checkText("message ID", id); err != nil {
-		return err
-	}
-	if _, err := client.ParseRequestID(id); err != nil {
-		return invalid("%w", err)
-	}
-	sorted := slices.Sorted(slices.Values(conversations))
-	for i, c := range sorted {
-		if err := l.checkText("conversation", c); err != nil {
+	for _, m := range messages {
+		if err := l.checkText("conversation", m.conversation); err != nil {
 			return err
 		}
-		if i > 0 && c == sorted[i-1] {
-			return invalid("the conversation %q is listed twice", c)
+		if len(m.conversation) > terms.NameBytesMax || !utf8.ValidString(m.conversation) {
+			return invalid("the conversation %q is not a key: want UTF-8 of at most %d bytes", m.conversation, terms.NameBytesMax)
+		}
+		if err := l.checkText("message ID", m.ID); err != nil {
+			return err
+		}
+		if _, err := client.ParseRequestID(m.ID); err != nil {
+			return invalid("%w", err)
+		}
+		for name, value := range m.Columns {
+			if !slices.Contains(l.cfg.Columns, name) {
+				return invalid("the message %q has the column %q, which Config.Columns does not list", m.ID, name)
+			}
+			if !l.storable(value) {
+				return invalid("the column %s of the message %q has a zero byte or invalid UTF-8, which PostgreSQL cannot store", name, m.ID)
+			}
 		}
 	}
 	return nil

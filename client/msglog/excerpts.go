@@ -7,14 +7,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // This file reads the next rows of many conversations, within limits on rows and bytes.
 //
 // The size of a message is not known before it is read. The first query therefore returns only the bodies
 // that are so small that all of them together fit, and the sizes of the others. A second query fetches as
-// many of those as the limit allows, and at least one.
+// many of those as the limit allows, and at least one. Here, a body includes the application's own columns.
 
 const (
 	// readRowsMax and readBytesMax limit the rows after the cursors, and their bodies.
@@ -67,7 +66,7 @@ func (l *Log) readExcerpts(ctx context.Context, excerpts []excerpt, bytesMax int
 	read, withheld := 0, 0
 	for _, e := range excerpts {
 		for _, r := range e.rows {
-			read += len(r.Body)
+			read += payloadSize(r.Body, r.Columns)
 			withheld += e.withheld[r.Seq]
 		}
 	}
@@ -86,14 +85,17 @@ func smallBodyLimit(share int) int {
 
 // excerptSelection returns the argument of forEach for a cursor in column3 and a limit in column4.
 func (l *Log) excerptSelection(bodyMax int) string {
-	const columns = "SELECT column1 AS place, seq, last_seq, created_ms, message_id, "
-	const from = " AS body FROM $T WHERE conversation = column2 AND "
-	smallBody := "CASE WHEN LENGTH(body) <= " + strconv.Itoa(bodyMax) + " THEN body END"
+	const from = " FROM $T WHERE conversation = column2 AND "
+	length := l.payloadLength()
+	small := l.payload(func(expression string) string {
+		return "CASE WHEN " + length + " <= " + strconv.Itoa(bodyMax) + " THEN " + expression + " END"
+	})
+	empty := "SELECT column1 AS place, 0 AS bytes, " + rowColumns + l.noPayload() + from
 	parts := []string{
-		columns + "0 AS bytes, " + noBody + from + purgeMarker,
-		columns + "0 AS bytes, " + noBody + from + "seq <= column3 ORDER BY seq DESC LIMIT 1",
+		empty + purgeMarker,
+		empty + "seq <= column3 ORDER BY seq DESC LIMIT 1",
 		// PostgreSQL must not see the limit; see hideValues.
-		columns + "COALESCE(LENGTH(body), 0) AS bytes, " + smallBody + from + "seq > column3 ORDER BY seq LIMIT ",
+		"SELECT column1 AS place, " + length + " AS bytes, " + rowColumns + small + from + "seq > column3 ORDER BY seq LIMIT ",
 	}
 	if l.cfg.Dialect == MySQL { // Each derived table would become a temporary one.
 		return "(" + strings.Join(parts, ") UNION ALL (") + "column4)"
@@ -110,13 +112,10 @@ func (l *Log) readRows(ctx context.Context, excerpts []excerpt, bodyMax int) err
 	query, args := l.forEach(l.excerptSelection(bodyMax), wanted)
 	err := l.query(ctx, l.db, query, args, func(found *sql.Rows) error {
 		var i, size int
-		var r row
-		var id sql.NullString
-		var created int64
-		if err := found.Scan(&i, &r.Seq, &r.last, &created, &id, &size, &r.Body); err != nil {
+		r, err := l.scanRow(found, &i, &size)
+		if err != nil {
 			return err
 		}
-		r.ID, r.Time = id.String, time.UnixMilli(created)
 		e := &excerpts[i]
 		e.rows = append(e.rows, r)
 		if size > bodyMax {
@@ -157,7 +156,7 @@ func chooseBodies(excerpts []excerpt, bytesLeft int) (chosen []withheldBody) {
 
 // readBodies leaves a body withheld if its message has been purged meanwhile. The next read reports the purge.
 func (l *Log) readBodies(ctx context.Context, bodies []withheldBody) error {
-	selection := "SELECT column1, body FROM $T WHERE conversation = column2 AND seq BETWEEN column3 AND column4 " +
+	selection := "SELECT column1, " + rowColumns + l.payload(nil) + " FROM $T WHERE conversation = column2 AND seq BETWEEN column3 AND column4 " +
 		"AND COALESCE(message_id, '') <> ''"
 	if l.cfg.Dialect == PostgreSQL {
 		selection += " ORDER BY seq LIMIT 1" // see purgeMarker
@@ -170,11 +169,11 @@ func (l *Log) readBodies(ctx context.Context, bodies []withheldBody) error {
 		query, args := l.forEach(selection, spansAt(positions))
 		err := l.query(ctx, l.db, query, args, func(found *sql.Rows) error {
 			var i int
-			var body []byte
-			if err := found.Scan(&i, &body); err != nil {
+			r, err := l.scanRow(found, &i)
+			if err != nil {
 				return err
 			}
-			chunk[i].row.Body = body
+			*chunk[i].row = r
 			delete(chunk[i].of.withheld, chunk[i].row.Seq)
 			return nil
 		})

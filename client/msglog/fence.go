@@ -7,6 +7,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // Each row covers the numbers from seq to last_seq:
@@ -37,122 +39,134 @@ func (p position) compare(other position) int {
 	return cmp.Or(cmp.Compare(p.conversation, other.conversation), cmp.Compare(p.seq, other.seq))
 }
 
-// content is a message's ID and body. The rows of a fan-out point to the same content.
-type content struct {
-	id   string
-	body []byte
-}
-
-// ticket is an allocated number that has no row yet.
+// ticket is a range of allocated numbers that have no rows yet.
 type ticket struct {
-	position
-	// content is nil if the row is a placeholder.
-	content *content
-	// voidGap allows the writer to void a long gap below the number.
+	span
+	// entries has the message of each number, or nil for a placeholder. If it is nil, all rows are placeholders.
+	entries []*Entry
+	// voidGap allows the writer to void a long gap below the range.
 	voidGap bool
-	// last is the highest covered number below this one, as of the latest attempt.
-	last int64
-	// refused is set if the rules forbade the row in the latest attempt.
-	refused bool
+	// neighbors is what the writer saw last.
+	neighbors
 }
 
-func (t *ticket) taken() bool     { return t.last >= t.seq }
-func (t *ticket) afterGap() bool  { return t.seq-t.last > fenceWidth }
-func (t *ticket) mustWait() bool  { return t.afterGap() && !t.voidGap }
-func (t *ticket) below() position { return position{t.conversation, t.seq - 1} }
+// neighbors describes the rows around a range of numbers.
+type neighbors struct {
+	// below is the highest covered number before the range. If the range is taken, it is higher.
+	below int64
+	// inHistory is set if the next row after the range is older than historyAge.
+	inHistory bool
+}
 
-// errFenced means that the rules forbid at least one of the rows. The tickets tell which.
+// historyAge is the age from which a row counts as history. A free number below such a row is a hole in a table that
+// was copied from elsewhere, and devices have passed it without voiding it. Refusing a number is always safe, so a wrong
+// clock costs only another number.
+const historyAge = time.Minute
+
+func (t ticket) taken() bool    { return t.below >= t.seq || t.inHistory }
+func (t ticket) afterGap() bool { return t.seq-t.below > fenceWidth }
+func (t ticket) mustWait() bool { return t.afterGap() && !t.voidGap }
+
+// end is the argument of neighborsOf for a range whose rows are not inserted.
+func (t ticket) end() span { return span{position{t.conversation, t.last}, t.last} }
+
+// errFenced means that the rules forbid at least one of the rows.
 var errFenced = errors.New("a number is taken, or too many lower numbers are still absent")
 
-// insert adds one row per ticket. It must check for purged numbers itself: their rows are deleted, so
-// the primary key would not reject them.
+// insert adds a row for each number of the tickets, which must be in the order of their positions. It must check for
+// purged numbers itself: their rows are deleted, so the primary key would not reject them.
 //
 // Several tickets may be of one conversation. The check of each then sees the rows of the lower ones, which
 // is safe only because they commit together. After any error, the caller must roll the transaction back.
-func (l *Log) insert(ctx context.Context, tx *sql.Tx, tickets []*ticket) error {
-	if err := l.insertRows(ctx, tx, tickets); err != nil {
+func (l *Log) insert(ctx context.Context, tx *sql.Tx, tickets []ticket) error {
+	ranges := joined(tickets)
+	long := slices.ContainsFunc(ranges, func(t ticket) bool { return t.last-t.seq >= fenceWidth/2 })
+	if err := l.insertRows(ctx, tx, tickets, long); err != nil {
 		return err
 	}
-	below := make([]position, len(tickets))
-	for i, c := range tickets {
-		below[i] = c.below()
-	}
-	covers, err := l.covered(ctx, tx, below...)
-	if err != nil {
+	if err := l.awaitLowerRows(ctx, tx, ranges); err != nil {
 		return err
 	}
-	for i, c := range tickets {
-		c.last = covers[i].last
-		c.refused = c.taken() || c.mustWait()
-	}
-	if anyRefused(tickets) {
-		return errFenced
-	}
-	var fences []span
-	for _, c := range tickets {
-		if c.afterGap() {
-			fences = append(fences, following(c.conversation, c.last, fenceWidth)...)
-			fences[len(fences)-1].last = c.seq - 1
-		}
-	}
-	if len(fences) == 0 {
+	gaps := slices.DeleteFunc(ranges, func(t ticket) bool { return !t.afterGap() })
+	if len(gaps) == 0 {
 		return nil
 	}
-	if err := l.insertVoids(ctx, tx, fences, ""); err != nil {
+	var fences []span
+	starts := make([]position, len(gaps))
+	for i, t := range gaps {
+		fences, starts[i] = append(fences, following(t.conversation, t.below, fenceWidth)...), t.position
+		fences[len(fences)-1].last = t.seq - 1
+	}
+	if _, err := l.insertVoids(ctx, tx, fences, ""); err != nil {
 		return err
 	}
 	// A concurrent purge may have deleted the rows with which the placeholders should conflict.
-	covers, err = l.covered(ctx, tx, below...)
+	covers, err := l.covered(ctx, tx, starts...)
 	if err != nil {
 		return err
 	}
-	for i, c := range tickets {
-		c.refused = c.afterGap() && covers[i].floor > c.last
-	}
-	if anyRefused(tickets) {
-		return errFenced
+	for i, t := range gaps {
+		if covers[i].floor > t.below {
+			return errFenced
+		}
 	}
 	return nil
 }
 
-func anyRefused(tickets []*ticket) bool {
-	return slices.ContainsFunc(tickets, func(t *ticket) bool { return t.refused })
+// joined merges the tickets whose numbers are consecutive. If the rules allow the first row of such a range,
+// they allow the others, so one check serves them all.
+func joined(tickets []ticket) (ranges []ticket) {
+	for _, t := range tickets {
+		if n := len(ranges); n > 0 && ranges[n-1].conversation == t.conversation && ranges[n-1].last == t.seq-1 {
+			ranges[n-1].last = t.last
+		} else {
+			ranges = append(ranges, t)
+		}
+	}
+	return ranges
 }
 
-// failIfRowsAreLocked returns the end of a batch's insert. On MySQL 8, it makes the insert fail at once if another
-// transaction has one of its numbers or IDs. The shortest lock wait there is a second, which would use up the
-// deadlines of the other members. The joins add no rows. Older versions and MariaDB ignore the comment.
-func (l *Log) failIfRowsAreLocked() string {
-	if l.cfg.Dialect != MySQL {
-		return ""
-	}
-	return " /*!80001 LEFT JOIN $T same_seq ON same_seq.conversation = v.column2 AND same_seq.seq = v.column3" +
-		" LEFT JOIN $T same_id ON same_id.conversation = v.column2 AND same_id.message_id = v.column4 FOR SHARE NOWAIT */"
-}
+// In a busy conversation, the range below is usually about to commit. A writer therefore waits inside its transaction,
+// for lowerRowsPatience since it last saw a lower row appear. It must not wait long: the readers of all its conversations
+// wait too, and two transactions can wait for each other, which the database cannot detect.
+const (
+	lowerRowsPatience = 20 * time.Millisecond
+	lowerRowsWaitMax  = 100 * time.Millisecond
+	lowerRowsPause    = 500 * time.Microsecond
+)
 
-// insertRows is the statement of insert that adds the rows. Either all of them are placeholders, or none.
-func (l *Log) insertRows(ctx context.Context, tx *sql.Tx, tickets []*ticket) error {
-	query := "INSERT INTO $T (conversation, seq, last_seq, created_ms, message_id, body) SELECT v.column2, v.column3, v.column3, ?, "
-	args := []any{time.Now().UnixMilli()}
-	first := tickets[0].content
-	if slices.ContainsFunc(tickets, func(t *ticket) bool { return t.content != first }) {
-		from, rows := l.messageTable(tickets)
-		query, args = query+"v.column4, v.column5 FROM "+from+l.failIfRowsAreLocked(), append(args, rows...)
-	} else { // The ID and the body are sent once.
-		spans := make([]span, len(tickets))
-		for i, t := range tickets {
-			spans[i] = span{t.position, t.seq}
-		}
-		var id *string
-		var body []byte
-		if first != nil {
-			id, body = &first.id, first.body
-		}
-		from, rows := l.spanTable(spans)
-		query, args = query+"?, ? FROM "+from, append(append(args, id, body), rows...)
+// awaitLowerRows fills in the neighbors of ranges whose rows are inserted. It returns errFenced unless the rules allow them all.
+func (l *Log) awaitLowerRows(ctx context.Context, tx *sql.Tx, ranges []ticket) error {
+	waiting := make([]*ticket, len(ranges))
+	for i := range ranges {
+		waiting[i] = &ranges[i]
 	}
-	_, err := tx.ExecContext(ctx, l.sql(query), args...)
-	return err
+	start := time.Now()
+	for moved := start; ; notify.Pause(ctx, lowerRowsPause) {
+		bounds := make([]span, len(waiting))
+		for i, t := range waiting {
+			bounds[i] = span{position{t.conversation, t.seq - 1}, t.last}
+		}
+		found, err := l.neighborsOf(ctx, tx, bounds)
+		if err != nil {
+			return err
+		}
+		for i, t := range waiting {
+			if found[i].below != t.below {
+				moved = time.Now()
+			}
+			if t.neighbors = found[i]; t.taken() {
+				return errFenced
+			}
+		}
+		if waiting = slices.DeleteFunc(waiting, func(t *ticket) bool { return !t.mustWait() }); len(waiting) == 0 {
+			return nil
+		}
+		// On SQLite, the writer of the lower rows needs the lock that this transaction holds.
+		if l.cfg.Dialect == SQLite || time.Since(moved) > lowerRowsPatience || time.Since(start) > lowerRowsWaitMax {
+			return errFenced
+		}
+	}
 }
 
 type querier interface {
@@ -163,24 +177,54 @@ type querier interface {
 // number. The first is never less than the second.
 type cover struct{ last, floor int64 }
 
-// covered returns the cover of each position, in one statement.
-func (l *Log) covered(ctx context.Context, q querier, positions ...position) ([]cover, error) {
-	const selection = `SELECT column1,
-		COALESCE((SELECT last_seq FROM $T WHERE conversation = column2 AND seq <= column3 ORDER BY seq DESC LIMIT 1), 0),
-		COALESCE((SELECT last_seq FROM $T WHERE conversation = column2 AND ` + purgeMarker + `), 0)`
-	query, args := l.forEach(selection, spansAt(positions))
-	covers := make([]cover, len(positions))
-	err := l.query(ctx, q, query, args, func(rows *sql.Rows) error {
-		var i int
-		var last, floor int64
-		err := rows.Scan(&i, &last, &floor)
-		covers[i] = cover{max(last, floor), floor}
-		return err
-	})
-	return covers, err
+// coverColumns selects the two parts of a cover, as an argument of forEach.
+const coverColumns = `COALESCE((SELECT last_seq FROM $T WHERE conversation = column2 AND seq <= column3 ORDER BY seq DESC LIMIT 1), 0),
+	COALESCE((SELECT last_seq FROM $T WHERE conversation = column2 AND ` + purgeMarker + `), 0)`
+
+// neighborsOf looks at the rows up to each span's seq, and at the first row after its last.
+func (l *Log) neighborsOf(ctx context.Context, q querier, spans []span) ([]neighbors, error) {
+	const selection = "SELECT column1, column4, " + coverColumns +
+		", (SELECT created_ms FROM $T WHERE conversation = column2 AND seq > column4 ORDER BY seq LIMIT 1)"
+	found, history := make([]neighbors, len(spans)), time.Now().Add(-historyAge).UnixMilli()
+	for first := 0; first < len(spans); first += l.perQuery() {
+		query, args := l.forEach(selection, spans[first:min(first+l.perQuery(), len(spans))])
+		err := l.query(ctx, q, query, args, func(rows *sql.Rows) error {
+			var i int
+			var end, last, floor int64
+			var next sql.NullInt64
+			err := rows.Scan(&i, &end, &last, &floor, &next)
+			if isPadding := end == 0; !isPadding {
+				found[first+i] = neighbors{below: max(last, floor), inHistory: next.Valid && next.Int64 < history}
+			}
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return found, nil
 }
 
-// span is the numbers that a placeholder covers.
+// covered returns the cover of each position.
+func (l *Log) covered(ctx context.Context, q querier, positions ...position) ([]cover, error) {
+	covers := make([]cover, len(positions))
+	for first := 0; first < len(positions); first += l.perQuery() {
+		query, args := l.forEach("SELECT column1, "+coverColumns, spansAt(positions[first:min(first+l.perQuery(), len(positions))]))
+		err := l.query(ctx, q, query, args, func(rows *sql.Rows) error {
+			var i int
+			var last, floor int64
+			err := rows.Scan(&i, &last, &floor)
+			covers[first+i] = cover{max(last, floor), floor}
+			return err
+		})
+		if err != nil {
+			return covers, err
+		}
+	}
+	return covers, nil
+}
+
+// span is consecutive numbers of a conversation, from seq to last.
 type span struct {
 	position
 	last int64
@@ -195,16 +239,19 @@ func following(conversation string, last, n int64) (spans []span) {
 	return spans
 }
 
-// insertVoids inserts one placeholder row per span. The suffix ends each statement.
-func (l *Log) insertVoids(ctx context.Context, tx *sql.Tx, spans []span, suffix string) error {
+// insertVoids inserts one placeholder row per span, and returns how many were new. The suffix ends each statement.
+func (l *Log) insertVoids(ctx context.Context, tx *sql.Tx, spans []span, suffix string) (inserted int64, err error) {
 	for chunk := range slices.Chunk(spans, listMax) {
 		from, args := l.spanTable(chunk)
 		// Without a WHERE clause, SQLite would read the suffix as the condition of a join.
 		query := "INSERT INTO $T (conversation, seq, last_seq, created_ms) SELECT column2, column3, column4, ? FROM " + from + " WHERE TRUE " + suffix
 		args = append([]any{time.Now().UnixMilli()}, args...)
-		if _, err := tx.ExecContext(ctx, l.sql(query), args...); err != nil {
-			return err
+		result, err := tx.ExecContext(ctx, l.sql(query), args...)
+		if err != nil {
+			return inserted, err
 		}
+		n, _ := result.RowsAffected() // A driver that cannot tell returns 0.
+		inserted += n
 	}
-	return nil
+	return inserted, nil
 }

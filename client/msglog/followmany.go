@@ -3,7 +3,6 @@ package msglog
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -25,11 +24,12 @@ type Progress struct {
 	// Waiting reports that an absent number keeps the cursor below Issued. Pause before the next call,
 	// and longer each time.
 	Waiting bool
-	// Err is ErrCursorAhead, or nil. It does not affect the other followers.
+	// Err is ErrCursorAhead, ErrHiddenRow or nil. It does not affect the other followers.
 	Err error
 }
 
-// followRows is how many rows of one conversation a query returns. It lets a page pass a long gap.
+// followRows is how many rows of one conversation a query returns, unless a Subscription has widened its window.
+// It lets a page pass a long gap.
 const followRows = fenceWidth + 18
 
 // FollowMany is like Follow for many conversations, but it does not wait for a writer. It returns a page
@@ -46,9 +46,10 @@ func (l *Log) FollowMany(ctx context.Context, followers []Follower) ([]Progress,
 			return nil, fmt.Errorf("msglog: %w", invalid("following %q: want a cursor and a number from 0, and the time of its report", f.Conversation))
 		}
 	}
+	var voided voiding
 	scans, err := l.scanAll(ctx, followers)
 	if err == nil {
-		_, err = l.voidOverdue(ctx, scans)
+		voided, err = l.voidOverdue(ctx, scans)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("msglog: following %d conversations: %w", len(followers), err)
@@ -56,6 +57,9 @@ func (l *Log) FollowMany(ctx context.Context, followers []Follower) ([]Progress,
 	all := make([]Progress, len(scans))
 	for i, s := range scans {
 		all[i] = s.Progress
+		if s.Waiting {
+			all[i].Err = voided.hidden[followers[i].Conversation]
+		}
 	}
 	return all, nil
 }
@@ -71,7 +75,7 @@ type scan struct {
 
 // expectedRows returns how many rows a follower needs to reach the reported number, up to a limit.
 func (f Follower) expectedRows(limit int) int {
-	return int(max(1, min(f.Issued-f.Cursor, followRows, int64(limit))))
+	return int(max(1, min(f.Issued-f.Cursor, int64(limit))))
 }
 
 // scanAll divides the followers among reads. Those of a read share the rows that it has to spare.
@@ -83,7 +87,7 @@ func (l *Log) scanAll(ctx context.Context, followers []Follower) (all []scan, er
 			n++
 		}
 		spare := (readRowsMax - rows) / n
-		rowsOf := func(f Follower) int { return min(f.expectedRows(followRows)+spare, followRows) }
+		rowsOf := func(i int) int { return min(followers[i].expectedRows(followRows)+spare, followRows) }
 		scans, _, err := l.scanMany(ctx, followers[:n], rowsOf, readBytesMax)
 		if err != nil {
 			return nil, err
@@ -93,18 +97,19 @@ func (l *Log) scanAll(ctx context.Context, followers []Follower) (all []scan, er
 	return all, nil
 }
 
-// scanMany makes one read. It also returns the mean size of the bodies that it found.
+// scanMany makes one read, with the rows that rowsOf gives the follower at each index. It also
+// returns the mean size of the bodies that it found.
 func (l *Log) scanMany(
-	ctx context.Context, followers []Follower, rowsOf func(Follower) int, bytesMax int,
+	ctx context.Context, followers []Follower, rowsOf func(int) int, bytesMax int,
 ) (scans []scan, bodyBytes int, err error) {
 	if err := l.checkTable(ctx); err != nil {
 		return nil, 0, err
 	}
 	positions, indexes := distinct(followers, func(f Follower) position { return position{f.Conversation, f.Cursor} })
 	excerpts := make([]excerpt, len(positions))
-	for i, f := range followers {
+	for i := range followers {
 		e := &excerpts[indexes[i]]
-		e.cursor, e.limit = positions[indexes[i]], max(e.limit, rowsOf(f))
+		e.cursor, e.limit = positions[indexes[i]], max(e.limit, rowsOf(i))
 	}
 	bodyBytes, err = l.readExcerpts(ctx, excerpts, bytesMax)
 	if err != nil {
@@ -112,7 +117,7 @@ func (l *Log) scanMany(
 	}
 	scans = make([]scan, len(followers))
 	for i, f := range followers {
-		scans[i] = l.scanOf(f, excerpts[indexes[i]])
+		scans[i] = l.scanOf(f, excerpts[indexes[i]], max(rowsOf(i), followRows))
 	}
 	return scans, bodyBytes, nil
 }
@@ -121,13 +126,9 @@ func (l *Log) scanMany(
 // for each, and no message. Those that no longer wait need another scan.
 func (l *Log) recheck(ctx context.Context, vacancies [][]vacancy) ([]scan, error) {
 	ends, indexes := distinct(vacancies, func(h []vacancy) position { return position{h[0].conversation, h[0].last} })
-	var covers []cover
-	for chunk := range slices.Chunk(ends, l.perQuery()) {
-		found, err := l.covered(ctx, l.db, chunk...)
-		if err != nil {
-			return nil, err
-		}
-		covers = append(covers, found...)
+	covers, err := l.covered(ctx, l.db, ends...)
+	if err != nil {
+		return nil, err
 	}
 	scans := make([]scan, len(vacancies))
 	for i, h := range vacancies {
@@ -152,7 +153,7 @@ func distinct[T any](items []T, positionOf func(T) position) (positions []positi
 	return positions, indexes
 }
 
-func (l *Log) scanOf(f Follower, e excerpt) (s scan) {
+func (l *Log) scanOf(f Follower, e excerpt, limit int) (s scan) {
 	rows := e.rows
 	s.Cursor = f.Cursor
 	if isAhead(f.Cursor, rows) {
@@ -160,12 +161,15 @@ func (l *Log) scanOf(f Follower, e excerpt) (s scan) {
 		return s
 	}
 	if unread := e.unreadBodies(); len(unread) > 0 {
-		s.advance(rows[:unread[0]], followRows)
+		s.advance(rows[:unread[0]], limit)
 		s.cut = true
 		return s
 	}
 	mayHaveMore := len(rows) >= e.limit && rows[len(rows)-e.limit].Seq > f.Cursor
-	rest := s.advance(rows, followRows)
+	rest := s.advance(rows, limit)
+	if len(rest) > 0 && rest[0].Seq-1 <= s.Cursor {
+		return s // The page is full. Another follower with this cursor has asked for more rows.
+	}
 	s.Waiting = s.Cursor < f.Issued && (len(rest) > 0 || !mayHaveMore)
 	if !s.Waiting {
 		return s

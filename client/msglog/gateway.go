@@ -17,7 +17,7 @@ var ErrRemoved = errors.New("the subscription has ended")
 
 const (
 	// unreadMax and unreadBytesMax are what a device may leave untaken before the Gateway stops reading for
-	// it. The read that reaches them can add up to followRows more messages.
+	// it. The read that reaches them can add up to a window of further messages.
 	unreadMax      = 100
 	unreadBytesMax = 1 << 20
 	// Once all devices together have left allUnreadBytesMax, it reads only for those that ask for more.
@@ -31,9 +31,11 @@ const (
 // query. Devices that catch up have their own queries, and do not delay the others.
 //
 // It waits for slow writers and voids abandoned numbers, and neither delays the
-// conversations that have no absent number. It uses up to three connections of the pool.
+// conversations that have no absent number. It uses up to three connections of the pool, and one
+// more while seqsvr does not answer.
 //
-// Use one Gateway per Log and process. It is safe for concurrent use.
+// Use one Gateway per Log and process, or per tenant if the driver takes the tenant from the context. It is safe
+// for concurrent use.
 type Gateway struct {
 	log     *Log
 	onError func(error)
@@ -51,6 +53,8 @@ type Gateway struct {
 
 	mu    sync.Mutex // guards the fields below, and those of every conv, batch and Subscription
 	convs map[string]*conv
+	// unreported has the time at which each conv was added, until its first report.
+	unreported map[string]time.Time
 	// batches are waiting for their query. fresh is the one that new reports join, or nil.
 	batches       []*batch
 	fresh         *batch
@@ -86,6 +90,8 @@ type Subscription struct {
 	taken  int64
 	unread Page
 	err    error
+	// window limits the rows of one read. It grows from followRows while the device keeps up with a busy conversation.
+	window int
 	// checked is set once a read has shown that the cursor is valid.
 	checked bool
 	// unreadBytes is the size of unread. asking is set from a Next that found nothing until the next message.
@@ -110,21 +116,27 @@ type Subscription struct {
 }
 
 // NewGateway starts a Gateway, which watches the counters of Config.Space through c. It runs until Close.
+// Its queries carry the values of ctx.
 //
 // The Gateway outlasts failures of the database and of seqsvr, and then catches up. It reports them to
 // onError, at most once a second. That function may be nil, and must not block or call Close.
 func (l *Log) NewGateway(ctx context.Context, c *client.Client, onError func(error)) (*Gateway, error) {
+	if l.cfg.Space == "" {
+		return nil, errNoSpace
+	}
 	if err := l.checkTable(ctx); err != nil {
 		return nil, fmt.Errorf("msglog: %w", err)
 	}
 	g := &Gateway{
-		log: l, onError: onError, started: time.Now(), changed: make(chan struct{}, 1), convs: map[string]*conv{},
+		log: l, onError: onError, started: time.Now(), changed: make(chan struct{}, 1),
+		convs: map[string]*conv{}, unreported: map[string]time.Time{},
 		live: readQueue{rowsMax: readRowsMax}, backlog: readQueue{rowsMax: readRowsMax},
 	}
 	g.ctx, g.stop = context.WithCancel(context.WithoutCancel(ctx))
 	g.watch = c.NewWatch()
 	g.running.Go(g.listen)
 	g.running.Go(g.dispatch)
+	g.running.Go(g.standIn)
 	return g, nil
 }
 
@@ -166,9 +178,9 @@ func (g *Gateway) Add(conversation string, cursor int64) (*Subscription, error) 
 	r, watched := g.convs[conversation]
 	if !watched {
 		r = &conv{name: conversation, subs: map[*Subscription]struct{}{}}
-		g.convs[conversation] = r
+		g.convs[conversation], g.unreported[conversation] = r, time.Now()
 	}
-	s := &Subscription{gateway: g, conv: r, ready: make(chan struct{}, 1), cursor: cursor, taken: cursor}
+	s := &Subscription{gateway: g, conv: r, ready: make(chan struct{}, 1), cursor: cursor, taken: cursor, window: followRows}
 	r.subs[s] = struct{}{}
 	g.readSoon(s)
 	g.mu.Unlock()
@@ -208,6 +220,7 @@ func (g *Gateway) forget(s *Subscription) (wasLast bool) {
 		return false
 	}
 	delete(g.convs, s.conv.name)
+	delete(g.unreported, s.conv.name)
 	return true
 }
 
@@ -216,10 +229,10 @@ func (g *Gateway) forget(s *Subscription) (wasLast bool) {
 // subscriptions may share the messages' bodies, so do not modify them.
 //
 // Call Next from the device's own goroutine. If the device is slow, the Gateway keeps at most 150 messages
-// for it, and reads the rest when it has taken them.
+// for it, or 1,100 if it has kept up with a busy conversation before. It reads the rest when the device has taken them.
 //
 // After an error of ctx, Next may be called again. Other errors are final: ErrRemoved, ErrCursorAhead,
-// client.ErrClosed, or seqsvr's refusal of the key, such as client.ErrUnauthorized.
+// ErrHiddenRow, client.ErrClosed, or seqsvr's refusal of the key, such as client.ErrUnauthorized.
 func (s *Subscription) Next(ctx context.Context) (Page, error) {
 	for {
 		page, err := s.take()
@@ -254,7 +267,7 @@ func (s *Subscription) take() (Page, error) {
 	s.taken, s.asking = max(s.taken, page.Cursor), len(page.Messages) == 0
 	if scheduled := s.reading || s.queued || s.batch != nil; !scheduled && s.behind() {
 		// The Gateway had stopped reading for it.
-		s.live = s.live && s.conv.issued-s.cursor <= followRows
+		s.live = s.live && s.conv.issued-s.cursor <= int64(s.window)
 		s.gateway.readSoon(s)
 	}
 	return page, s.err
@@ -302,7 +315,7 @@ func (s *Subscription) receive(p scan) {
 		p.vacancies[0].firstOverdue = s.firstOverdue
 	}
 	for _, m := range p.Messages {
-		size := messageOverhead + len(m.ID) + len(m.Body)
+		size := messageOverhead + len(m.ID) + payloadSize(m.Body, m.Columns)
 		s.unreadBytes += size
 		s.gateway.unreadBytes += size
 		s.asking = false
@@ -352,6 +365,7 @@ func (g *Gateway) refuse(f client.KeyFailure) {
 	defer g.mu.Unlock()
 	if r := g.convs[f.Key.Text()]; r != nil {
 		delete(g.convs, r.name)
+		delete(g.unreported, r.name)
 		for s := range r.subs {
 			s.fail(f.Err)
 		}
@@ -370,6 +384,7 @@ func (g *Gateway) report(readings []client.Reading) {
 		// A quiet conversation that leaps ahead has a backlog: an import, or the gap of a lost machine.
 		leaps := reading.Current-r.issued > followRows && now.Sub(r.reported) > pauseMax
 		r.issued, r.reported = reading.Current, now
+		delete(g.unreported, r.name)
 		for s := range r.subs {
 			s.live = s.live && !leaps
 			g.readSoon(s)

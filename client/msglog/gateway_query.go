@@ -3,9 +3,11 @@ package msglog
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
+	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
@@ -34,10 +36,14 @@ func (g *Gateway) runRead(q *readQueue, r *read) {
 	var unserved, waiting []*Subscription
 	for i, s := range r.subs {
 		found, asked := scans[i], r.followers[i]
+		// A device that was waiting for a full page could take more than the Gateway reads for it.
+		if s.asking && len(found.Messages) == s.window {
+			s.window = min(2*s.window, MaxLimit)
+		}
 		s.receive(found)
 		s.reading, s.suspect, s.vacancies = false, false, found.vacancies
 		left := asked.Issued - s.cursor
-		s.live = s.live || left <= 0 || (found.Waiting && left <= followRows)
+		s.live = s.live || left <= 0 || (found.Waiting && left <= int64(s.window))
 		switch {
 		case !s.behind():
 		case found.cut && s.cursor == asked.Cursor:
@@ -83,6 +89,9 @@ func (g *Gateway) runVoidingTurn(subs []*Subscription, vacancies [][]vacancy) {
 	if err != nil {
 		g.complain(fmt.Errorf("msglog: following %d conversations: %w", len(subs), err))
 	}
+	for _, hidden := range voided.hidden {
+		g.complain(fmt.Errorf("msglog: %w", hidden))
+	}
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -92,6 +101,9 @@ func (g *Gateway) runVoidingTurn(subs []*Subscription, vacancies [][]vacancy) {
 	var waiting []*Subscription
 	for i, s := range subs {
 		s.reading, s.vacancies = false, scans[i].vacancies
+		if hidden := voided.hidden[s.conv.name]; hidden != nil && scans[i].Waiting {
+			s.fail(hidden)
+		}
 		switch {
 		case !s.behind():
 		case !scans[i].Waiting, voided.changed[s.conv.name], s.hasUsefulNews(now):
@@ -113,4 +125,31 @@ func (s *Subscription) overdue(now time.Time) bool {
 // hasUsefulNews reports whether a number was reported during the query, and nothing has to be voided first.
 func (s *Subscription) hasUsefulNews(now time.Time) bool {
 	return s.again && !(s.blocked() && s.overdue(now))
+}
+
+// standIn lets devices read their stored backlog while seqsvr is down. For each conversation that the watch has not
+// reported within a pause, it reports the last number in the table instead, which seqsvr has issued too.
+func (g *Gateway) standIn() {
+	for notify.Pause(g.ctx, pauseMax) {
+		var ends []position
+		g.mu.Lock()
+		for name, added := range g.unreported {
+			if time.Since(added) >= pauseMax {
+				ends = append(ends, position{name, math.MaxInt64})
+			}
+		}
+		g.mu.Unlock()
+		ctx, cancel := context.WithTimeout(g.ctx, queryTimeout)
+		covers, err := g.log.covered(ctx, g.log.db, ends...)
+		cancel()
+		if err != nil {
+			g.complain(fmt.Errorf("msglog: reading the ends of %d conversations: %w", len(ends), err))
+			continue
+		}
+		readings := make([]client.Reading, len(ends))
+		for i, end := range ends {
+			readings[i] = client.Reading{Key: client.In(g.log.cfg.Space, end.conversation), Current: covers[i].last}
+		}
+		g.report(readings)
+	}
 }

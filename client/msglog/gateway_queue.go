@@ -27,12 +27,14 @@ type readQueue struct {
 type read struct {
 	subs      []*Subscription
 	followers []Follower
+	// limits has the rows that each subscription expects.
+	limits []int
 	// rows is how many it expects, and rowsMax is its queue's limit.
 	rows, rowsMax int
 }
 
-func (r *read) rowsOf(f Follower) int { return f.expectedRows(r.rowsMax) }
-func (r *read) bytesMax() int         { return r.rowsMax * (readBytesMax / readRowsMax) }
+func (r *read) rowsOf(i int) int { return r.limits[i] }
+func (r *read) bytesMax() int    { return r.rowsMax * (readBytesMax / readRowsMax) }
 
 func (g *Gateway) enqueue(s *Subscription) {
 	q := &g.backlog
@@ -60,7 +62,7 @@ func (q *readQueue) putBack(subs []*Subscription) {
 func (q *readQueue) take() *read {
 	r := &read{rowsMax: q.rowsMax}
 	rowsThatFit := min(q.rowsMax, max(followRows, r.bytesMax()/max(1, q.bodyBytes)))
-	taken := map[position]bool{}
+	taken := map[position]int{}
 	for len(q.subs) > 0 {
 		s := q.subs[0]
 		if s.behind() {
@@ -68,16 +70,18 @@ func (q *readQueue) take() *read {
 			if s.suspect && len(r.subs) == 0 {
 				r.rowsMax = 1
 			}
-			if at := (position{f.Conversation, f.Cursor}); !taken[at] {
-				full := len(taken) == batchConversationsMax || r.rows+r.rowsOf(f) > rowsThatFit
+			at, rows := position{f.Conversation, f.Cursor}, f.expectedRows(min(s.window, r.rowsMax, rowsThatFit))
+			// Subscriptions at one place share the rows of the one that takes the most.
+			if more := rows - taken[at]; more > 0 {
+				full := len(taken) == batchConversationsMax || r.rows+more > rowsThatFit
 				if len(r.subs) > 0 && (full || s.suspect || r.subs[0].suspect) {
 					break
 				}
-				taken[at] = true
-				r.rows += r.rowsOf(f)
+				taken[at] = rows
+				r.rows += more
 			}
 			s.reading, s.again = true, false
-			r.subs, r.followers = append(r.subs, s), append(r.followers, f)
+			r.subs, r.followers, r.limits = append(r.subs, s), append(r.followers, f), append(r.limits, rows)
 		}
 		s.queued = false
 		q.subs[0], q.subs = nil, q.subs[1:]

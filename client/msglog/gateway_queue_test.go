@@ -17,7 +17,7 @@ func manualGateway() *Gateway {
 // join adds devices at the cursor 0, each in a conversation of its own.
 func (g *Gateway) join(devices int, issued int64) (subs []*Subscription) {
 	for i := range devices {
-		s := &Subscription{gateway: g, conv: &conv{name: strconv.Itoa(i), issued: issued, reported: time.Now()}}
+		s := &Subscription{gateway: g, window: followRows, conv: &conv{name: strconv.Itoa(i), issued: issued, reported: time.Now()}}
 		g.readSoon(s)
 		subs = append(subs, s)
 	}

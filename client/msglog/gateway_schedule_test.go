@@ -22,7 +22,7 @@ func TestVoidingTurnIgnoresEarlierStepsOfTheWallClock(t *testing.T) {
 		}
 		const left = 250 * time.Millisecond
 		log, later := &Log{cfg: Config{Grace: left}}, row{Message{Seq: 2, Time: now.Round(0)}, 2}
-		vacancies := log.scanOf(Follower{Issued: 2}, excerptOf(later)).vacancies
+		vacancies := log.scanOf(Follower{Issued: 2}, excerptOf(later), followRows).vacancies
 		due, voiding := g.nextTurn(&Subscription{since: now, vacancies: vacancies}, pauseMax, now)
 		if wait := due.Sub(now); !voiding || wait < left || wait > left+endCohort {
 			t.Errorf("after a step of %v, a vacancy that is overdue in %v gets its turn in %v", step, left, wait)
@@ -79,8 +79,8 @@ func TestLaterMessagesDoNotMakeOldVacanciesNew(t *testing.T) {
 	// stop makes a subscription wait at number 1 since the fan-out hung, and then read the given rows.
 	stop := func(name string, rows ...row) scan {
 		s := &Subscription{}
-		s.receive(log.scanOf(Follower{name, 0, 1, hung}, excerptOf()))
-		found := log.scanOf(Follower{name, 0, 3, time.Now()}, excerptOf(rows...))
+		s.receive(log.scanOf(Follower{name, 0, 1, hung}, excerptOf(), followRows))
+		found := log.scanOf(Follower{name, 0, 3, time.Now()}, excerptOf(rows...), followRows)
 		s.receive(found)
 		return found
 	}

@@ -2,6 +2,7 @@ package msglog
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"math"
 	"slices"
@@ -10,7 +11,7 @@ import (
 // Tail returns a conversation's newest messages, up to limit. Pass the page's Cursor to Read for
 // later messages, and its first message's Seq to Before for earlier ones. Together these calls miss
 // no message. Tail waits for absent numbers within its page as Read does, and its cost does not
-// depend on the length of the history.
+// depend on the length of the history. Like Before, it leaves out the messages that fail Config.Visible.
 func (l *Log) Tail(ctx context.Context, conversation string, limit int) (Page, error) {
 	page, err := l.lastPage(ctx, conversation, math.MaxInt64, limit)
 	if err != nil {
@@ -36,11 +37,6 @@ func (l *Log) Before(ctx context.Context, conversation string, seq int64, limit 
 	return page, nil
 }
 
-// isMessage is an SQL condition that excludes placeholders. With "message_id IS NOT NULL" alone, a
-// planner may choose the index of the IDs, and sort the whole conversation. The second term is
-// true for every message, and needs a column that this index lacks.
-const isMessage = "COALESCE(message_id, '') <> '' AND last_seq <> 0"
-
 // lastPage returns the last messages up to a number. It finds where the page starts, and reads
 // forwards from there, so that absent numbers are treated exactly as in Read.
 func (l *Log) lastPage(ctx context.Context, conversation string, through int64, limit int) (Page, error) {
@@ -53,20 +49,49 @@ func (l *Log) lastPage(ctx context.Context, conversation string, through int64, 
 	if err := l.checkTable(ctx); err != nil {
 		return Page{}, err
 	}
-	var page Page
-	var end, floor int64
-	err := l.db.QueryRowContext(ctx, l.sql(`SELECT
-		COALESCE((SELECT seq - 1 FROM $T WHERE conversation = ? AND seq <= ? AND `+isMessage+` ORDER BY seq DESC LIMIT 1 OFFSET ?), 0),
+	for {
+		start, end, err := l.pageBounds(ctx, conversation, through, limit)
+		if err != nil {
+			return Page{}, err
+		}
+		if l.cfg.Visible == "" {
+			return l.readRange(ctx, conversation, start, end, limit, l.payload(nil))
+		}
+		// The cursor is settled first. A message that was selected earlier could lack an edit which the cursor passes.
+		page, err := l.readRange(ctx, conversation, start, end, MaxLimit, l.noPayload())
+		if err != nil {
+			return Page{}, err
+		}
+		var floor int64
+		page.Messages, floor, err = l.visibleMessages(ctx, conversation, start, end, limit)
+		if err != nil {
+			return Page{}, err
+		}
+		// If the page's messages were deleted meanwhile, it would pass for the start of the history.
+		if len(page.Messages) > 0 || start <= floor {
+			page.Purged = floor > start && len(page.Messages) < limit
+			return page, nil
+		}
+	}
+}
+
+// pageBounds returns the cursors before and after the last visible messages up to a number. The end is
+// fixed now, so that a busy conversation cannot keep the call going.
+func (l *Log) pageBounds(ctx context.Context, conversation string, through int64, limit int) (start, end int64, err error) {
+	var floor int64
+	err = l.db.QueryRowContext(ctx, l.sql(`SELECT
+		COALESCE((SELECT seq - 1 FROM $T WHERE conversation = ? AND seq <= ? AND `+isMessage+` AND `+l.isVisible()+` ORDER BY seq DESC LIMIT 1 OFFSET ?), 0),
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? ORDER BY seq DESC LIMIT 1), 0),
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND `+purgeMarker+`), 0)`),
-		conversation, through, limit-1, conversation, conversation).Scan(&page.Cursor, &end, &floor)
-	if err != nil {
-		return Page{}, err
-	}
-	// The end is fixed now, so that a busy conversation cannot keep the call going.
-	end = min(max(end, floor), through)
+		conversation, through, limit-1, conversation, conversation).Scan(&start, &end, &floor)
+	return start, min(max(end, floor), through), err
+}
+
+// readRange moves a cursor from start to end, and returns the last messages that it has passed.
+func (l *Log) readRange(ctx context.Context, conversation string, start, end int64, limit int, payload string) (Page, error) {
+	page := Page{Cursor: start}
 	for page.Cursor < end {
-		next, err := l.read(ctx, conversation, page.Cursor, end, limit, "body")
+		next, err := l.read(ctx, conversation, page.Cursor, end, limit, payload)
 		if err != nil {
 			return Page{}, err
 		}
@@ -76,13 +101,29 @@ func (l *Log) lastPage(ctx context.Context, conversation string, through int64, 
 		if next.Purged {
 			page = Page{Purged: true}
 		}
-		page.Messages = append(page.Messages, next.Messages...)
+		page.Messages = append(page.Messages, slices.DeleteFunc(next.Messages, func(m Message) bool { return m.Seq > end })...)
 		page.Cursor = min(next.Cursor, end)
-	}
-	page.Messages = slices.DeleteFunc(page.Messages, func(m Message) bool { return m.Seq > end })
-	// Slow writers may have added messages in the meantime.
-	if extra := len(page.Messages) - limit; extra > 0 {
-		page.Messages, page.Purged = page.Messages[extra:], false
+		// Slow writers may have added messages since the start was found.
+		if extra := len(page.Messages) - limit; extra > 0 {
+			page.Messages, page.Purged = page.Messages[extra:], false
+		}
 	}
 	return page, nil
+}
+
+// visibleMessages returns the last visible messages between two cursors, and the highest purged number.
+func (l *Log) visibleMessages(ctx context.Context, conversation string, start, end int64, limit int) (messages []Message, floor int64, err error) {
+	const columns, from = "SELECT " + rowColumns, " FROM $T WHERE conversation = ? AND "
+	query := "SELECT * FROM (" + columns + l.noPayload() + from + purgeMarker + ") marker UNION ALL SELECT * FROM (" +
+		columns + l.payload(nil) + from + "seq > ? AND seq <= ? AND " + isMessage + " AND " + l.isVisible() + " ORDER BY seq DESC LIMIT ?) shown ORDER BY seq"
+	err = l.query(ctx, l.db, query, []any{conversation, conversation, start, end, limit}, func(found *sql.Rows) error {
+		r, err := l.scanRow(found)
+		if r.Seq == 0 {
+			floor = r.last
+		} else {
+			messages = append(messages, r.Message)
+		}
+		return err
+	})
+	return messages, floor, err
 }

@@ -55,39 +55,6 @@ func (l *Log) spanTable(spans []span) (from string, args []any) {
 	return l.paddedTable("CAST(? AS BIGINT)", "CAST(? AS SIGNED) column4", args, -1, "", 0, 0)
 }
 
-// messageTable is like spanTable for the messages of a batch. Its column4 is the ID, and column5 the body.
-func (l *Log) messageTable(tickets []*ticket) (from string, args []any) {
-	if l.cfg.Dialect != PostgreSQL {
-		for i, t := range tickets {
-			args = append(args, i, t.conversation, t.seq, t.content.id, t.content.body)
-		}
-		return l.paddedTable("?, ?", "CAST(? AS BINARY) column4, CAST(? AS BINARY) column5", args, -1, "", 0, "", nil)
-	}
-	// The text of an array would double the bodies' size. They are joined instead, and a length of -1 means NULL.
-	bodies, offsets := []byte{}, map[*content]int{}
-	for _, t := range tickets {
-		if _, ok := offsets[t.content]; !ok {
-			offsets[t.content] = len(bodies)
-			bodies = append(bodies, t.content.body...)
-		}
-	}
-	const body = "CASE WHEN l >= 0 THEN SUBSTR(CAST(? AS BYTEA), CAST(o AS INT) + 1, CAST(l AS INT)) END"
-	const arrays = textArray + ", " + numberArray + ", " + textArray + ", " + numberArray + ", " + numberArray
-	return "(SELECT c column2, s column3, i column4, " + body + " column5 FROM unnest(" + arrays + ") u(c, s, i, o, l)) v", []any{
-		bodies,
-		array(tickets, func(t *ticket) string { return t.conversation }),
-		array(tickets, func(t *ticket) string { return strconv.FormatInt(t.seq, 10) }),
-		array(tickets, func(t *ticket) string { return t.content.id }),
-		array(tickets, func(t *ticket) string { return strconv.Itoa(offsets[t.content]) }),
-		array(tickets, func(t *ticket) string {
-			if t.content.body == nil {
-				return "-1"
-			}
-			return strconv.Itoa(len(t.content.body))
-		}),
-	}
-}
-
 // paddedTable returns a table whose rows are in args. Each row begins with an index, a conversation and a
 // number. The caller gives the placeholders of the other columns, in the standard form and in MySQL's.
 // The padding is a row with a negative index, which the table leaves out.
@@ -104,7 +71,7 @@ func (l *Log) paddedTable(columns, mysqlColumns string, args []any, padding ...a
 	return "(SELECT * FROM (" + rows + ") padded WHERE column1 >= 0) v", args
 }
 
-var positionColumn = regexp.MustCompile(`column[1234]`)
+var positionColumn = regexp.MustCompile(`\bcolumn[1234]\b`)
 
 // forEach returns a query that runs a selection for each span, which it refers to by the columns of
 // spanTable. The query may repeat the last span, with 0 in column4.
@@ -138,22 +105,6 @@ func (l *Log) forEach(selection string, spans []span) (query string, args []any)
 	return repeat(positionColumn.ReplaceAllString(selection, "?"), " UNION ALL ", length), args
 }
 
-// messagesWithID returns the end of a SELECT statement, after FROM, that yields the messages with an
-// ID in the conversations of the positions.
-func (l *Log) messagesWithID(id string, positions []position) (from string, args []any) {
-	if l.cfg.Dialect == PostgreSQL {
-		// The range and the order select the index of the IDs, also with stale statistics.
-		const each = "unnest(CAST(CAST(? AS TEXT) AS TEXT[])) given(column2), LATERAL (SELECT conversation, seq, body FROM $T " +
-			"WHERE conversation = given.column2 AND message_id BETWEEN ? AND ? ORDER BY message_id LIMIT 1) earlier"
-		return each, []any{array(positions, func(p position) string { return p.conversation }), id, id}
-	}
-	args = []any{id}
-	for i := range paddedLength(len(positions)) {
-		args = append(args, positions[min(i, len(positions)-1)].conversation)
-	}
-	return "$T WHERE message_id = ? AND conversation IN (" + repeat("?", ", ", len(args)-1) + ")", args
-}
-
 // spansAt returns spans of one number each.
 func spansAt(positions []position) []span {
 	spans := make([]span, len(positions))
@@ -168,9 +119,17 @@ var escapeElement = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 // array returns PostgreSQL's text form of an array, because database/sql has no portable way to
 // pass a slice.
 func array[T any](items []T, text func(T) string) string {
+	return nullableArray(items, func(item T) (string, bool) { return text(item), true })
+}
+
+// nullableArray is like array, with NULL for the items that have no text.
+func nullableArray[T any](items []T, text func(T) (string, bool)) string {
 	elements := make([]string, len(items))
 	for i, item := range items {
-		elements[i] = `"` + escapeElement.Replace(text(item)) + `"`
+		elements[i] = "NULL"
+		if element, ok := text(item); ok {
+			elements[i] = `"` + escapeElement.Replace(element) + `"`
+		}
 	}
 	return "{" + strings.Join(elements, ",") + "}"
 }

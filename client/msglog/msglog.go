@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -38,6 +39,12 @@ const (
 
 type dialect struct {
 	text, blob, tableOptions, ignoreConflicts string
+	// quote surrounds a column's name, and asText is the format that converts a column to text.
+	quote, asText string
+	// probeInsert inserts nothing, but fails wherever a void would. rights names what it needs.
+	probeInsert, rights string
+	// sharedRangeMax limits the numbers that a shared delivery takes in one conversation.
+	sharedRangeMax int
 	// The isolation level must let a transaction see concurrent commits. SQLite needs no setting,
 	// because it has one writer at a time.
 	isolation sql.IsolationLevel
@@ -52,48 +59,70 @@ type lockWait struct {
 	messages []string
 }
 
+const insertNothing = "INSERT INTO $T (conversation, seq, last_seq, created_ms) SELECT '', 0, 0, 0 "
+
 var dialects = map[Dialect]*dialect{
 	PostgreSQL: {
-		`TEXT COLLATE "C"`, "BYTEA", "", "ON CONFLICT DO NOTHING", sql.LevelReadCommitted,
-		lockWait{"SHOW lock_timeout", "SET LOCAL lock_timeout = '%s'", "10ms", true, []string{"lock timeout"}},
+		text: `TEXT COLLATE "C"`, blob: "BYTEA", ignoreConflicts: "ON CONFLICT DO NOTHING", quote: `"`, asText: "CAST(%s AS TEXT)",
+		probeInsert: "WITH numbers AS (" + insertNothing + "WHERE FALSE ON CONFLICT (conversation, seq) DO NOTHING) " +
+			insertNothing + "WHERE FALSE ON CONFLICT (conversation, message_id) DO NOTHING",
+		rights:         "the right to INSERT",
+		sharedRangeMax: sharedRowsMax,
+		isolation:      sql.LevelReadCommitted,
+		lockWait:       lockWait{"SHOW lock_timeout", "SET LOCAL lock_timeout = '%s'", "10ms", true, []string{"lock timeout"}},
 	},
 	MySQL: {
-		"VARBINARY(255)", "LONGBLOB", " ENGINE=InnoDB", "ON DUPLICATE KEY UPDATE seq = seq", sql.LevelReadCommitted,
+		text: "VARBINARY(255)", blob: "LONGBLOB", tableOptions: " ENGINE=InnoDB", ignoreConflicts: "ON DUPLICATE KEY UPDATE seq = seq",
+		quote: "`", asText: "CONCAT(%s)",
+		probeInsert: insertNothing + "FROM DUAL WHERE FALSE ON DUPLICATE KEY UPDATE seq = seq",
+		rights:      "the rights to INSERT and UPDATE",
+		// The Log cannot make this server end a hung transaction, so the next writer must be able to pass its rows.
+		sharedRangeMax: fenceWidth - 1,
+		isolation:      sql.LevelReadCommitted,
 		// MySQL's minimum is one second. MariaDB executes the comment, and does not wait at all.
-		lockWait{"SELECT @@innodb_lock_wait_timeout", "SET innodb_lock_wait_timeout = %s", "1 /*M! - 1 */", false, []string{"Error 1205", "Error 3572"}},
+		lockWait: lockWait{"SELECT @@innodb_lock_wait_timeout", "SET innodb_lock_wait_timeout = %s", "1 /*M! - 1 */", false, []string{"Error 1205", "Error 3572"}},
 	},
 	SQLite: {
-		"TEXT", "BLOB", "", "ON CONFLICT DO NOTHING", sql.LevelDefault,
-		lockWait{"PRAGMA busy_timeout", "PRAGMA busy_timeout = %s", "10", false, []string{"database is locked"}},
+		text: "TEXT", blob: "BLOB", ignoreConflicts: "ON CONFLICT DO NOTHING", quote: "`", asText: "CAST(%s AS TEXT)",
+		probeInsert:    insertNothing + "WHERE FALSE",
+		rights:         "a writable file",
+		sharedRangeMax: sharedRowsMax,
+		lockWait:       lockWait{"PRAGMA busy_timeout", "PRAGMA busy_timeout = %s", "10", false, []string{"database is locked"}},
 	},
 }
 
-// Allocator is the part of *client.Client that a Log uses. AppendMany also uses the method
-// AllocMany, if the Allocator has it.
+// Allocator is the part of *client.Client that a Log uses.
 type Allocator interface {
-	Alloc(ctx context.Context, key client.Key, opts ...client.CallOption) (client.Result, error)
+	AllocMany(ctx context.Context, requests []client.Request) ([]client.Result, error)
 }
 
-// Config describes a Log. Only Dialect is required.
+// Config describes a Log. It needs a Dialect, and a Space unless it only reads.
 type Config struct {
 	Dialect Dialect
 	// Numbers allocates the sequence numbers, and is usually a *client.Client. It may be nil in a
 	// process that never appends.
 	Numbers Allocator
-	// Space is the seqsvr key space of the conversations' counters. Each key is a conversation's
-	// name or decimal uid. The default is "conv".
+	// Space is the seqsvr space of the conversations' counters. Each key is a conversation's name or
+	// decimal uid. Appends and gateways need it.
 	Space string
 	// Table stores the messages. Use one table per space. The default is "messages".
 	Table string
 	// Grace is how long a reader waits for a message that is missing from the sequence before it
 	// skips that number. The default is one second.
 	Grace time.Duration
-	// ShareTransactions lets concurrent calls of Append, and small calls of AppendMany, share database
+	// ShareTransactions lets concurrent appends of a few small messages share database
 	// transactions. That stores several times as many messages, and each call still gets its own result.
 	//
 	// The shared statements do not run with a caller's context, so they carry none of its values, such
 	// as a trace. Do not set this if the driver takes a tenant, a role or a schema from the context.
 	ShareTransactions bool
+	// Columns names up to 32 nullable columns that the application has added to the table. AppendBatch
+	// fills them, and every read returns them.
+	Columns []string
+	// Visible is an SQL condition on a row, such as "target IS NULL". Tail, Before, Latest and the unread counts
+	// leave out the messages that do not meet it. Read, Follow and gateways return all messages, so edits and
+	// reactions reach every device. It becomes a part of the statements, so it must be a constant.
+	Visible string
 }
 
 // Log is a table of conversations' messages. It is safe for concurrent use.
@@ -101,25 +130,36 @@ type Log struct {
 	db      *sql.DB
 	cfg     Config
 	dialect *dialect
-	// checked is set once checkTable has succeeded.
-	checked *atomic.Bool
+	queue   *queue
+	// These are set once the checks in check.go have passed.
+	summariesChecked, fenceChecked *atomic.Bool
 }
 
 var tableName = regexp.MustCompile(`^[A-Za-z_]\w*(\.[A-Za-z_]\w*)?$`)
 
+var errNoSpace = errors.New(`msglog: set Config.Space to the space that numbers the table, such as "chat"`)
+
 // New returns a Log for an existing table; see Log.Schema. It does not contact the database.
 func New(db *sql.DB, cfg Config) (*Log, error) {
-	cfg.Space, cfg.Table, cfg.Grace = cmp.Or(cfg.Space, "conv"), cmp.Or(cfg.Table, "messages"), cmp.Or(cfg.Grace, time.Second)
+	cfg.Table, cfg.Grace = cmp.Or(cfg.Table, "messages"), cmp.Or(cfg.Grace, time.Second)
 	d, ok := dialects[cfg.Dialect]
 	switch {
 	case !ok:
 		return nil, errors.New("msglog: set Dialect to PostgreSQL, MySQL or SQLite")
 	case !tableName.MatchString(cfg.Table):
 		return nil, fmt.Errorf("msglog: table %q: want NAME or SCHEMA.NAME, of letters, digits and underscores", cfg.Table)
+	case cfg.Numbers != nil && cfg.Space == "":
+		return nil, errNoSpace
 	case cfg.Grace < 0:
 		return nil, fmt.Errorf("msglog: the grace period %v is negative", cfg.Grace)
 	}
-	return &Log{db, cfg, d, new(atomic.Bool)}, nil
+	if err := cfg.checkColumns(); err != nil {
+		return nil, fmt.Errorf("msglog: %w", err)
+	}
+	cfg.Columns = slices.Clone(cfg.Columns)
+	l := &Log{db: db, cfg: cfg, dialect: d, summariesChecked: new(atomic.Bool), fenceChecked: new(atomic.Bool)}
+	l.queue = &queue{log: l, held: map[string]int{}}
+	return l, nil
 }
 
 // Schema returns the statement that creates the table unless it exists. You can add indexes,
@@ -135,27 +175,6 @@ func (l *Log) Schema() string {
   PRIMARY KEY (conversation, seq),
   UNIQUE (conversation, message_id)
 )%s`, l.cfg.Table, l.dialect.text, l.dialect.blob, l.dialect.tableOptions)
-}
-
-// checkTable refuses a read-only caller, and a table without its unique keys, on PostgreSQL. Either
-// would otherwise seem to work until a writer is slow. The statement inserts nothing.
-func (l *Log) checkTable(ctx context.Context) error {
-	if l.cfg.Dialect != PostgreSQL || l.checked.Load() {
-		return nil
-	}
-	const insert = "INSERT INTO $T (conversation, seq, last_seq, created_ms) SELECT NULL, 0, 0, 0 WHERE FALSE ON CONFLICT "
-	const both = "WITH numbers AS (" + insert + "(conversation, seq) DO NOTHING) " + insert + "(conversation, message_id) DO NOTHING"
-	if _, err := l.db.ExecContext(ctx, l.sql(both)); err != nil {
-		return fmt.Errorf("checking that the table %s has the keys of Log.Schema and accepts inserts, which readers need too: %w", l.cfg.Table, cmp.Or(ctx.Err(), err))
-	}
-	if l.cfg.ShareTransactions {
-		// A batch passes its bodies as BYTEA, which a text column would silently store in hexadecimal.
-		if _, err := l.db.ExecContext(ctx, l.sql("SELECT body = CAST('' AS BYTEA) FROM $T WHERE FALSE")); err != nil {
-			return fmt.Errorf("checking that the column body of the table %s is BYTEA, as in Log.Schema: %w", l.cfg.Table, cmp.Or(ctx.Err(), err))
-		}
-	}
-	l.checked.Store(true)
-	return nil
 }
 
 // PostgreSQL plans for an average conversation. If it expects a page to take all the rows, it sorts
@@ -186,7 +205,11 @@ func (l *Log) sql(query string) string {
 
 // query runs a query and calls scan for each row.
 func (l *Log) query(ctx context.Context, q querier, query string, args []any, scan func(*sql.Rows) error) error {
-	rows, err := q.QueryContext(ctx, l.sql(query), args...)
+	return queryRows(ctx, q, l.sql(query), args, scan)
+}
+
+func queryRows(ctx context.Context, q querier, query string, args []any, scan func(*sql.Rows) error) error {
+	rows, err := q.QueryContext(ctx, query, args...)
 	if err != nil {
 		return err
 	}

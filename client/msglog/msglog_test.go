@@ -20,16 +20,24 @@ func TestMessageLogOnPostgreSQL(t *testing.T) {
 	logtest.Run(t, logtest.Database{Dialect: msglog.PostgreSQL, Driver: "postgres", Source: source})
 }
 
-func TestSharedBodiesPassThroughPgBouncer(t *testing.T) {
+func TestSharedBodiesAndColumnsPassThroughPgBouncer(t *testing.T) {
 	testenv.Slow(t)
 	_, port, _ := net.SplitHostPort(testenv.FreeAddr(t))
 	t.Setenv("PGPORT", port)
 	testdb.PostgreSQL(t, "postgres", "fsync=off", "listen_addresses=127.0.0.1")
 	source := "postgres://test@127.0.0.1:" + testdb.PgBouncer(t, "postgres", port) + "/postgres?sslmode=disable&binary_parameters=yes"
 	pooled := logtest.Database{Dialect: msglog.PostgreSQL, Driver: "postgres", Source: source}
-	_, err := pooled.Open(t).Exec(functionsFile(t))
+	log, err := msglog.New(nil, msglog.Config{Dialect: msglog.PostgreSQL})
+	must(t, err)
+	_, err = pooled.Open(t).Exec(log.Schema())
 	must(t, err)
 	pooled.SharedBodies(t)
+	pooled.OwnColumns(t)
+}
+
+func TestFailoverLosesNoAcknowledgedMessage(t *testing.T) {
+	testenv.Slow(t)
+	logtest.Failover(t, "postgres")
 }
 
 // Existing tables and other implementations depend on this definition.

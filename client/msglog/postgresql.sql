@@ -14,7 +14,7 @@ DO $install$
 DECLARE
   lacking text;
   callable regprocedure;
-  caller text;
+  callers text;
 BEGIN
 
 CREATE TABLE IF NOT EXISTS messages (
@@ -28,9 +28,10 @@ CREATE TABLE IF NOT EXISTS messages (
   UNIQUE (conversation, message_id)
 );
 
--- The table may have existed. Without its unique keys, calls would succeed and readers lose messages.
+-- The table may have existed. Without its unique keys, calls would succeed and readers lose messages. If it
+-- took different names for equal, one conversation would get another's messages.
 WITH columns AS (
-  SELECT attname, attnotnull, replace(atttypid::regtype::text, 'character varying', 'text') AS type
+  SELECT attname, attnotnull, attcollation, replace(atttypid::regtype::text, 'character varying', 'text') AS type
   FROM pg_attribute WHERE attrelid = (quote_ident(current_schema()) || '.messages')::regclass
 ), keys AS (
   SELECT pg_get_indexdef(indexrelid, 1, true) || ', ' || pg_get_indexdef(indexrelid, 2, true) AS names
@@ -48,6 +49,12 @@ SELECT string_agg(part, ', ') INTO lacking FROM (
   UNION ALL
   SELECT 'UNIQUE (conversation, message_id)'
   WHERE NOT EXISTS (SELECT FROM keys WHERE names IN ('conversation, message_id', 'message_id, conversation'))
+  UNION ALL
+  SELECT 'an exact collation, such as "C", for ' || attname FROM columns JOIN pg_collation ON oid = attcollation
+  WHERE attname IN ('conversation', 'message_id') AND NOT collisdeterministic
+  UNION ALL
+  SELECT 'crash safety, which SET LOGGED gives it' FROM pg_class
+  WHERE oid = (quote_ident(current_schema()) || '.messages')::regclass AND relpersistence = 'u'
 ) parts(part);
 IF lacking IS NOT NULL THEN
   RAISE invalid_table_definition USING MESSAGE = 'msglog: the table ' || current_schema() || '.messages lacks ' || lacking,
@@ -62,6 +69,24 @@ EXCEPTION WHEN duplicate_function THEN
   NULL;
 END;
 
+-- Returns the messages that count as unread, can be the latest one, and fill the pages of msglog_tail and msglog_before.
+-- The owner can add a condition to this function, and later installations keep it. It must stay a single
+-- query without settings, so that the planner can inline it.
+BEGIN
+  CREATE FUNCTION msglog_visible(room text) RETURNS TABLE (seq bigint, message_id text, body bytea, created_ms bigint)
+  LANGUAGE sql STABLE AS $$
+    SELECT seq, message_id::text, body, created_ms FROM messages WHERE conversation = $1 AND last_seq <> 0
+  $$;
+EXCEPTION WHEN duplicate_function THEN
+  NULL;
+END;
+
+-- A database may grant no function to PUBLIC by default. The roles that could append before an upgrade
+-- then need the functions that it adds.
+SELECT string_agg(CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, ', ') INTO callers
+FROM pg_proc, aclexplode(coalesce(proacl, acldefault('f', proowner)))
+WHERE pronamespace = quote_ident(current_schema())::regnamespace AND proname IN ('_msglog_store', '_msglog_write');
+
 -- Helpers. Applications do not call the functions whose names begin with an underscore. They run
 -- with the settings that the end of this file gives to the calls.
 --
@@ -69,11 +94,13 @@ END;
 -- variable or of an outer query's column. Every query therefore qualifies those names, or first selects
 -- the columns that it needs. The planner removes such a subquery.
 
--- These are helpers of release 0.6.0.
+-- Earlier releases had these helpers. msglog_row has an outdated type if another table has taken the place of its own.
 FOR callable IN
   SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace
-    AND proname || '(' || oidvectortypes(proargtypes) || ')' IN
-      ('_msglog_check(text)', '_msglog_floor(text)', '_msglog_insert(text, bigint, text, bytea)', '_msglog_void(text, bigint, integer)')
+    AND (proname || '(' || oidvectortypes(proargtypes) || ')' IN (
+        '_msglog_check(text)', '_msglog_floor(text)', '_msglog_insert(text, bigint, text, bytea)', '_msglog_void(text, bigint, integer)',
+        '_msglog_store(text[], bigint[], text, bytea)', '_msglog_refused(text[], bigint[], text, bytea)')
+      OR proname = 'msglog_row' AND prorettype <> (quote_ident(current_schema()) || '.messages')::regtype)
 LOOP
   EXECUTE 'DROP FUNCTION ' || callable;
 END LOOP;
@@ -164,6 +191,15 @@ BEGIN
   RETURN (SELECT covered FROM _msglog_cover(room, number));
 END $$;
 
+-- Returns one row, which tells whether the next row after a number is over a minute old. Such a number is a hole in
+-- history that was copied from elsewhere, and devices have passed it without voiding it. It counts as taken.
+CREATE OR REPLACE FUNCTION _msglog_history(room text, number bigint, now_ms bigint) RETURNS TABLE (in_history boolean)
+LANGUAGE sql STABLE AS $$
+  SELECT coalesce((
+    SELECT created_ms FROM (SELECT conversation, seq, created_ms FROM messages) m
+    WHERE conversation = room AND seq > number ORDER BY seq LIMIT 1) < now_ms - 60000, false)
+$$;
+
 -- Raises ML000 if another writer is doing the same work, so that at most one of them waits for a
 -- row lock. Only a transaction's first write takes part, because the server's lock table is small.
 CREATE OR REPLACE FUNCTION _msglog_claim(VARIADIC work text[]) RETURNS void LANGUAGE plpgsql AS $$
@@ -176,10 +212,10 @@ BEGIN
   END IF;
 END $$;
 
--- Inserts a message, or a void if the ID is null, into each of one or more conversations. Returns
--- false, and changes nothing, if in any of them the number or the ID is taken, another transaction
--- is using them, or too many lower numbers are still absent.
-CREATE OR REPLACE FUNCTION _msglog_store(rooms text[], numbers bigint[], id text, content bytea) RETURNS boolean
+-- Inserts a message, or a void if its ID is null, under each number. A single ID and content apply to all
+-- numbers. Returns false, and changes nothing, if any number or ID is taken, another transaction is
+-- using them, or too many lower numbers are still absent.
+CREATE OR REPLACE FUNCTION _msglog_write(rooms text[], numbers bigint[], ids text[], contents bytea[]) RETURNS boolean
 LANGUAGE plpgsql SET lock_timeout = '10ms' AS $$
 DECLARE
   now_ms bigint := _msglog_now();
@@ -188,28 +224,32 @@ DECLARE
   gap_belows bigint[];
   gap_ends bigint[];
 BEGIN
-  PERFORM _msglog_claim(rooms[1], id);
+  PERFORM _msglog_claim(rooms[1], ids[1]);
   IF cardinality(rooms) = 1 AND rooms[1] IS NOT NULL AND numbers[1] IS NOT NULL THEN
     -- This is the usual call, and its statements cost half as much without arrays.
     INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id, body)
-    VALUES (rooms[1], numbers[1], numbers[1], now_ms, id, content);
-    IF numbers[1] - covered BETWEEN 1 AND 32 FROM _msglog_cover(rooms[1], numbers[1] - 1) THEN
+    VALUES (rooms[1], numbers[1], numbers[1], now_ms, ids[1], contents[1]);
+    IF numbers[1] - covered BETWEEN 1 AND 32 AND NOT in_history
+      FROM _msglog_cover(rooms[1], numbers[1] - 1), _msglog_history(rooms[1], numbers[1], now_ms)
+    THEN
       PERFORM _msglog_note_written(rooms);
       RETURN true;
     END IF;
   ELSE
     -- All transactions lock their rows in the same order.
     INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id, body)
-    SELECT room, number, number, now_ms, id, content FROM unnest(rooms, numbers) given(room, number) ORDER BY room COLLATE "C";
+    SELECT room, number, number, now_ms, CASE cardinality(ids) WHEN 1 THEN ids[1] ELSE id END,
+      CASE cardinality(ids) WHEN 1 THEN contents[1] ELSE content END
+    FROM (SELECT * FROM unnest(rooms, numbers, ids, contents) given(room, number, id, content) ORDER BY room COLLATE "C", number) sorted;
   END IF;
 
   -- Purged numbers, and most of a long gap, have no rows that the primary key could protect. This
   -- check must follow the insert, so that it sees a purge that has just deleted the number's row.
   -- While lower numbers keep getting their rows, the absent ones are a backlog and not a gap.
-  SELECT bool_or(covered >= number OR NOT _msglog_overdue(created_ms)), array_agg(room), array_agg(covered), array_agg(number - 1)
+  SELECT bool_or(covered >= number OR in_history OR NOT _msglog_overdue(created_ms)), array_agg(room), array_agg(covered), array_agg(number - 1)
   INTO refused, gap_rooms, gap_belows, gap_ends
-  FROM unnest(rooms, numbers) given(room, number), _msglog_cover(room, number - 1)
-  WHERE number - covered NOT BETWEEN 1 AND 32;
+  FROM unnest(rooms, numbers) given(room, number), _msglog_cover(room, number - 1), _msglog_history(room, number, now_ms)
+  WHERE number - covered NOT BETWEEN 1 AND 32 OR in_history;
   IF refused THEN
     RAISE SQLSTATE 'ML000';
   END IF;
@@ -232,6 +272,30 @@ EXCEPTION WHEN SQLSTATE 'ML000' OR unique_violation OR lock_not_available OR dea
   RETURN false;
 END $$;
 
+-- Raises an error if a reader must not keep the voids that it has just tried to insert under some numbers.
+CREATE OR REPLACE FUNCTION _msglog_check_voids(rooms text[], firsts bigint[], lasts bigint[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  hidden record;
+BEGIN
+  -- Otherwise the reader would wait for ever, or void another tenant's numbers.
+  SELECT room, low + i AS number INTO hidden
+  FROM unnest(rooms, firsts, lasts) vacancies(room, low, high), generate_series(0, CASE WHEN high - low < 32 THEN high - low END) i,
+    _msglog_cover(room, low + i)
+  WHERE covered < low + i LIMIT 1;
+  IF FOUND THEN
+    RAISE insufficient_privilege USING MESSAGE = format('msglog: number %s of %L has a row that this connection cannot see', hidden.number, hidden.room),
+      HINT = 'Let row-level security show all rows of a conversation or none.';
+  END IF;
+  -- A logical replica accepts writes, but its voids stop no writer. A table that is published too may be one of two primaries.
+  IF EXISTS (
+    SELECT FROM pg_subscription_rel JOIN pg_subscription s ON s.oid = srsubid WHERE subenabled AND srrelid = 'messages'::regclass
+      AND NOT EXISTS (SELECT FROM pg_publication_tables WHERE format('%I.%I', schemaname, tablename)::regclass = srrelid))
+  THEN
+    RAISE read_only_sql_transaction USING MESSAGE = 'msglog: the server is a replica, on which readers could miss messages',
+      HINT = 'Call the primary server, or disable the table''s subscription.';
+  END IF;
+END $$;
+
 -- Voids those of the numbers that have no row. Returns false if another transaction is using one.
 CREATE OR REPLACE FUNCTION _msglog_fill(room text, numbers bigint[]) RETURNS boolean
 LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
@@ -242,6 +306,7 @@ BEGIN
   IF FOUND THEN
     PERFORM _msglog_note_written(ARRAY[room]);
   END IF;
+  PERFORM _msglog_check_voids(array_fill(room, ARRAY[cardinality(numbers)]), numbers, numbers);
   RETURN true;
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
   RETURN false;
@@ -307,9 +372,10 @@ BEGIN
   FROM unnest(rooms, firsts, lasts) vacancies(room, low, high), generate_series(0, CASE WHEN high - low < 32 THEN high - low END) i
   ORDER BY room COLLATE "C", low, i
   ON CONFLICT DO NOTHING;
+  PERFORM _msglog_check_voids(rooms, firsts, lasts);
   PERFORM _msglog_note_written(rooms);
   SELECT array_agg(room), array_agg(high) INTO gap_rooms, gap_ends FROM unnest(rooms, firsts, lasts) vacancies(room, low, high) WHERE high - low >= 32;
-  IF gap_rooms IS NOT NULL AND NOT _msglog_store(gap_rooms, gap_ends, NULL, NULL) THEN
+  IF gap_rooms IS NOT NULL AND NOT _msglog_write(gap_rooms, gap_ends, '{NULL}', '{NULL}') THEN
     RAISE SQLSTATE 'ML000';
   END IF;
   RETURN true;
@@ -426,14 +492,13 @@ BEGIN
   END LOOP;
 END $$;
 
--- Returns the cursor from which the last messages up to a number follow. With "message_id IS NOT
+-- Returns the cursor from which the last visible messages up to a number follow. With "message_id IS NOT
 -- NULL" alone, the planner may choose the index of the IDs, and sort the whole conversation.
 CREATE OR REPLACE FUNCTION _msglog_start(room text, through bigint, most integer) RETURNS bigint
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   RETURN coalesce((
-    SELECT seq - 1 FROM (SELECT conversation, seq, last_seq, message_id FROM messages) m
-    WHERE conversation = room AND seq <= through AND coalesce(message_id, '') <> '' AND last_seq <> 0
+    SELECT seq - 1 FROM msglog_visible(room) WHERE seq <= through AND coalesce(message_id, '') <> ''
     ORDER BY seq DESC LIMIT 1 OFFSET greatest(most, 1) - 1), 0);
 END $$;
 
@@ -450,7 +515,8 @@ EXCEPTION WHEN duplicate_object THEN
   NULL;
 END;
 
--- Returns the first messages after a cursor or, unless "through" is null, the last ones up to that number.
+-- Returns the first messages after a cursor or, unless "through" is null, the last visible ones up to that number.
+-- The highest possible number stands for the end of the conversation.
 CREATE OR REPLACE FUNCTION _msglog_page(room text, after bigint, through bigint, most integer) RETURNS SETOF msglog_page
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -468,22 +534,27 @@ BEGIN
   scan := _msglog_scan(room, after, coalesce(through, 9223372036854775807), CASE WHEN through IS NULL THEN most ELSE 2147483647 END);
   IF scan.blocked THEN
     PERFORM _msglog_void(room, scan.reached);
-    IF through IS NOT NULL THEN
+    IF through < 9223372036854775807 THEN
       most := 0; -- The page must adjoin the messages that the caller has.
     END IF;
-  ELSIF scan.reached < through THEN
+  ELSIF scan.reached < nullif(through, 9223372036854775807) THEN
     RAISE SQLSTATE 'ML001' USING MESSAGE = 'msglog: the number is beyond the end of the conversation';
   END IF;
 
+  -- The cursor is settled first. A message that was selected earlier could lack an edit which the cursor passes.
   scan.reached := least(scan.reached, through);
   RETURN QUERY
   SELECT scan.reached, scan.blocked, (SELECT floor FROM _msglog_cover(room, 0)) > after,
     m.seq, m.message_id::text COLLATE "default", m.body, m.created_ms
-  FROM (SELECT) one LEFT JOIN (
-    SELECT * FROM (SELECT conversation, seq, created_ms, message_id, body FROM messages) stored
-    WHERE conversation = room AND seq > after AND seq <= scan.reached AND coalesce(message_id, '') <> ''
+  FROM (SELECT) one LEFT JOIN ((
+    SELECT seq, message_id::text COLLATE "C", body, created_ms FROM (SELECT conversation, seq, created_ms, message_id, body FROM messages) stored
+    WHERE through IS NULL AND conversation = room AND seq > after AND seq <= scan.reached AND coalesce(message_id, '') <> ''
     ORDER BY seq DESC LIMIT most
-  ) m ON true
+  ) UNION ALL (
+    SELECT seq, message_id COLLATE "C", body, created_ms FROM msglog_visible(room)
+    WHERE through IS NOT NULL AND seq > after AND seq <= scan.reached AND coalesce(message_id, '') <> ''
+    ORDER BY seq DESC LIMIT most
+  )) m ON true
   ORDER BY m.seq;
 END $$;
 
@@ -507,56 +578,84 @@ CREATE OR REPLACE FUNCTION _msglog_valid_append(room text, number bigint, id tex
     AND current_setting('transaction_read_only') = 'off' AND has_any_column_privilege('messages'::regclass, 'INSERT')
 $$;
 
--- Returns the outcomes of an append that _msglog_store has refused. It stores the message in as many of the
--- other conversations as it can. It never inserts a single one again, which would double the wait for a lock.
-CREATE OR REPLACE FUNCTION _msglog_refused(rooms text[], numbers bigint[], id text, content bytea)
+-- Returns the outcomes of an append that _msglog_write has refused. It stores the messages of as many conversations
+-- as it can, each whole or not at all. It never repeats the same insert, which would double the wait for a lock.
+CREATE OR REPLACE FUNCTION _msglog_outcomes(rooms text[], numbers bigint[], ids text[], contents bytea[])
 RETURNS TABLE (room text, outcome text, stored_seq bigint) LANGUAGE plpgsql AS $$
 DECLARE
+  single boolean := cardinality(ids) = 1;
   outcomes text[];
   seqs bigint[];
-  usable boolean[]; -- whether the rules allow a row under the number
+  outcomes_if_stored text[];
+  seqs_if_stored bigint[];
+  new_ids text[]; -- null for a duplicate, whose number becomes a void
+  storable boolean[]; -- whether the rules allow the rows of the conversation
+  unused boolean[]; -- whether the number will have no message, and the rules allow its void
   part record;
   place integer;
 BEGIN
   -- This is one query, so if a concurrent call with the same ID has taken a number, it finds the message too.
-  SELECT array_agg(CASE
-      WHEN earlier.differs THEN 'conflict'
-      WHEN earlier.seq IS NOT NULL THEN 'duplicate'
-      WHEN covered >= number THEN 'taken'
-      ELSE 'wait' END ORDER BY i),
-    array_agg(earlier.seq ORDER BY i),
-    array_agg(covered < number AND (number - covered <= 32 OR _msglog_overdue(created_ms) IS NOT FALSE) ORDER BY i)
-  INTO outcomes, seqs, usable
-  FROM unnest(rooms, numbers) WITH ORDINALITY given(name, number, i)
-  CROSS JOIN _msglog_cover(name, number)
-  LEFT JOIN LATERAL (
-    SELECT seq, content <> '' AND body IS DISTINCT FROM content AS differs
-    FROM (SELECT conversation, seq, message_id, body FROM messages) m
-    WHERE conversation = name AND message_id BETWEEN id AND id ORDER BY message_id LIMIT 1
-  ) earlier ON true;
+  WITH entries AS (
+    SELECT given.name, given.number, given.i, given.id, earlier.seq, earlier.differs,
+      covered >= given.number OR in_history AS taken,
+      given.number - covered <= 32 OR _msglog_overdue(created_ms) IS NOT FALSE AS passes,
+      first_value(given.number) OVER same_id AS first_number,
+      given.content <> '' AND given.content IS DISTINCT FROM first_value(given.content) OVER same_id AS differs_from_first,
+      -- A message must not get a lower number than an earlier one, which another call has stored.
+      max(earlier.seq) OVER (PARTITION BY given.name COLLATE "C" ORDER BY given.i) > given.number AS overtakes
+    FROM (
+      SELECT name, number, i, CASE WHEN single THEN ids[1] ELSE id END AS id, content
+      FROM unnest(rooms, numbers, ids, contents) WITH ORDINALITY listed(name, number, id, content, i)
+    ) given
+    CROSS JOIN _msglog_cover(given.name, given.number)
+    CROSS JOIN _msglog_history(given.name, given.number, (SELECT _msglog_now()))
+    LEFT JOIN LATERAL (
+      SELECT seq, wanted <> '' AND body IS DISTINCT FROM wanted AS differs
+      FROM (SELECT conversation, seq, message_id, body FROM messages) m, (SELECT CASE WHEN single THEN contents[1] ELSE given.content END) own(wanted)
+      WHERE conversation = given.name AND message_id BETWEEN given.id AND given.id ORDER BY message_id LIMIT 1
+    ) earlier ON true
+    WINDOW same_id AS (PARTITION BY given.name COLLATE "C", given.id COLLATE "C" ORDER BY given.i)
+  ), judged AS (
+    SELECT *, seq IS NULL AND number = first_number AS is_new,
+      bool_or(seq IS NULL) OVER run AS has_new,
+      bool_or(taken OR (seq IS NULL AND number = first_number AND overtakes) IS TRUE) OVER run AS renumbered,
+      bool_or(passes AND NOT taken) OVER run AS run_passes,
+      coalesce(max(number) FILTER (WHERE taken) OVER run, 0) AS last_taken
+    FROM entries WINDOW run AS (PARTITION BY name COLLATE "C")
+  )
+  SELECT array_agg(CASE WHEN differs THEN 'conflict' WHEN seq IS NOT NULL THEN 'duplicate' WHEN renumbered THEN 'taken' ELSE 'wait' END ORDER BY i),
+    array_agg(seq ORDER BY i),
+    array_agg(CASE WHEN is_new THEN 'stored' WHEN seq IS NOT NULL THEN NULL WHEN differs_from_first THEN 'conflict' ELSE 'duplicate' END ORDER BY i),
+    array_agg(coalesce(seq, first_number) ORDER BY i),
+    array_agg(CASE WHEN is_new THEN id END ORDER BY i),
+    array_agg(has_new AND NOT renumbered AND run_passes ORDER BY i),
+    array_agg((renumbered OR NOT has_new) AND number > last_taken AND run_passes ORDER BY i)
+  INTO outcomes, seqs, outcomes_if_stored, seqs_if_stored, new_ids, storable, unused
+  FROM judged;
 
-  -- The numbers of duplicates are not needed. If this fails, readers void them after the grace period.
-  PERFORM _msglog_store(array_agg(name), array_agg(number), NULL, NULL)
-  FROM unnest(rooms, numbers, seqs, usable) given(name, number, seq, free) WHERE free AND seq IS NOT NULL HAVING count(*) > 0;
+  -- If this fails, readers void the numbers after the grace period.
+  PERFORM _msglog_write(array_agg(name), array_agg(number), '{NULL}', '{NULL}')
+  FROM unnest(rooms, numbers, unused) given(name, number, free) WHERE free HAVING count(*) > 0;
 
-  -- No query can tell which conversation is locked, so store the rest in parts. Each repeated call
+  -- No query can tell which conversation is locked, so store the rest in eighths. Each repeated call
   -- narrows the waiting part down.
   FOR part IN
-    SELECT array_agg(name) AS names, array_agg(number) AS seqs, array_agg(i) AS places
+    SELECT array_agg(name) AS names, array_agg(number) AS seqs, array_agg(i) AS places,
+      CASE WHEN single THEN ids ELSE array_agg(id) END AS ids,
+      CASE WHEN single THEN contents ELSE array_agg(CASE WHEN id IS NOT NULL THEN content END) END AS contents
     FROM (
-      SELECT name, number, i, ntile(8) OVER (ORDER BY name COLLATE "C") AS eighth
-      FROM unnest(rooms, numbers, seqs, usable) WITH ORDINALITY given(name, number, seq, free, i)
-      WHERE free AND seq IS NULL AND cardinality(rooms) > 1
-    ) rest GROUP BY eighth ORDER BY eighth
+      SELECT *, (rank() OVER (ORDER BY name COLLATE "C") - 1) * 8 / count(*) OVER () AS eighth
+      FROM unnest(rooms, numbers, new_ids, contents, storable) WITH ORDINALITY given(name, number, id, content, allowed, i)
+      WHERE allowed
+    ) rest GROUP BY eighth HAVING count(id) < cardinality(rooms) ORDER BY eighth
   LOOP
-    CONTINUE WHEN NOT _msglog_store(part.names, part.seqs, id, content);
+    CONTINUE WHEN NOT _msglog_write(part.names, part.seqs, part.ids, part.contents);
     FOREACH place IN ARRAY part.places LOOP
-      outcomes[place] := 'stored';
+      outcomes[place] := coalesce(outcomes_if_stored[place], outcomes[place]);
+      seqs[place] := seqs_if_stored[place];
     END LOOP;
   END LOOP;
-  RETURN QUERY
-  SELECT name, result, CASE WHEN result = 'stored' THEN number ELSE seq END
-  FROM unnest(rooms, numbers, outcomes, seqs) given(name, number, result, seq);
+  RETURN QUERY SELECT * FROM unnest(rooms, outcomes, seqs);
 END $$;
 
 -- The calls.
@@ -574,11 +673,11 @@ BEGIN
   IF _msglog_valid_append(room, number, id) IS NOT TRUE THEN
     PERFORM _msglog_check_append(ARRAY[room], ARRAY[number], id);
   END IF;
-  IF _msglog_store(ARRAY[room], ARRAY[number], id, content) THEN
+  IF _msglog_write(ARRAY[room], ARRAY[number], ARRAY[id], ARRAY[content]) THEN
     outcome := 'stored';
     stored_seq := number;
   ELSE
-    SELECT one.outcome, one.stored_seq INTO outcome, stored_seq FROM _msglog_refused(ARRAY[room], ARRAY[number], id, content) one;
+    SELECT one.outcome, one.stored_seq INTO outcome, stored_seq FROM _msglog_outcomes(ARRAY[room], ARRAY[number], ARRAY[id], ARRAY[content]) one;
   END IF;
 END $$;
 
@@ -595,8 +694,8 @@ BEGIN
       RETURN;
     END IF;
   END IF;
-  IF NOT _msglog_store(rooms, numbers, id, content) THEN
-    RETURN QUERY SELECT * FROM _msglog_refused(rooms, numbers, id, content);
+  IF NOT _msglog_write(rooms, numbers, ARRAY[id], ARRAY[content]) THEN
+    RETURN QUERY SELECT * FROM _msglog_outcomes(rooms, numbers, ARRAY[id], ARRAY[content]);
   ELSIF one_room THEN
     room := rooms[1];
     outcome := 'stored';
@@ -605,6 +704,43 @@ BEGIN
   ELSE
     RETURN QUERY SELECT name, 'stored', number FROM unnest(rooms, numbers) given(name, number);
   END IF;
+END $$;
+
+-- Stores up to 500 messages in order. Each conversation's messages need consecutive numbers, from one allocation without
+-- a message's ID as its request ID. Returns an outcome of msglog_append for each, in the order of the arrays.
+--
+-- A conversation's new messages are stored together, or all get "wait" or "taken". After "wait", repeat all its entries
+-- with the same numbers. After "taken", allocate a new range for them.
+CREATE OR REPLACE FUNCTION msglog_append_batch(rooms text[], numbers bigint[], ids text[], contents bytea[])
+RETURNS TABLE (room text, outcome text, stored_seq bigint) LANGUAGE plpgsql AS $$
+BEGIN
+  PERFORM _msglog_require(cardinality(rooms) <= 500, 'a batch has at most 500 messages');
+  PERFORM _msglog_check(rooms);
+  PERFORM _msglog_require(cardinality(rooms) = ALL (ARRAY[cardinality(numbers), cardinality(ids), cardinality(contents)]),
+    'each message needs a conversation, a number, an ID and a body');
+  IF cardinality(rooms) = 0 THEN
+    RETURN;
+  END IF;
+  PERFORM _msglog_require(0 < ALL (numbers), 'a number is at least 1');
+  PERFORM _msglog_require(count(*) = 0, 'a message ID has 1 to 255 bytes') FROM unnest(ids) id WHERE coalesce(octet_length(id), 0) NOT BETWEEN 1 AND 255;
+  PERFORM _msglog_require(bool_and(step = 1) IS NOT FALSE, 'the messages of a conversation need consecutive numbers, in ascending order')
+  FROM (SELECT number - lag(number) OVER (PARTITION BY name COLLATE "C" ORDER BY i) FROM unnest(rooms, numbers) WITH ORDINALITY given(name, number, i)) steps(step);
+  -- The helpers index these arrays from 1.
+  ids := ARRAY(SELECT unnest(ids));
+  contents := ARRAY(SELECT unnest(contents));
+  IF _msglog_write(rooms, numbers, ids, contents) THEN
+    RETURN QUERY SELECT name, 'stored', number FROM unnest(rooms, numbers) given(name, number);
+  ELSE
+    RETURN QUERY SELECT * FROM _msglog_outcomes(rooms, numbers, ids, contents);
+  END IF;
+END $$;
+
+-- Returns the whole row of a message, with the application's own columns. Call it laterally for each row of a page. A join
+-- with the table could miss the row, because the page's function has a newer snapshot than the query that calls it.
+CREATE OR REPLACE FUNCTION msglog_row(room text, number bigint) RETURNS SETOF messages LANGUAGE plpgsql VOLATILE ROWS 1 AS $$
+BEGIN
+  RETURN QUERY SELECT m.* FROM messages m
+  WHERE m.conversation = msglog_row.room AND m.seq BETWEEN msglog_row.number AND msglog_row.number ORDER BY m.seq LIMIT 1;
 END $$;
 
 -- Returns the messages after a cursor, which is 0 or the next_cursor of a page.
@@ -630,7 +766,7 @@ BEGIN
       page.waiting := true;
       needed := ARRAY(SELECT page.next_cursor + generate_series(1, least(issued - 1 - page.next_cursor, 32))) || issued;
       IF waited_ms >= _msglog_grace() AND _msglog_may_void(room, needed) THEN
-        PERFORM _msglog_store(ARRAY[room], ARRAY[issued], NULL, NULL);
+        PERFORM _msglog_write(ARRAY[room], ARRAY[issued], '{NULL}', '{NULL}');
       END IF;
     END IF;
     RETURN NEXT page;
@@ -733,15 +869,15 @@ BEGIN
   END IF;
 END $$;
 
--- Returns the newest messages, as far as no absent number holds them back. Continue with
+-- Returns the newest visible messages, as far as no absent number holds them back. Continue with
 -- msglog_read in either case: a busy conversation nearly always has an absent number near its end.
 CREATE OR REPLACE FUNCTION msglog_tail(room text, most integer DEFAULT 100) RETURNS SETOF msglog_page
 LANGUAGE plpgsql AS $$
 BEGIN
-  RETURN QUERY SELECT * FROM _msglog_page(room, _msglog_start(room, 9223372036854775807, most), NULL, most);
+  RETURN QUERY SELECT * FROM _msglog_page(room, _msglog_start(room, 9223372036854775807, most), 9223372036854775807, most);
 END $$;
 
--- Returns the last messages below a message's number. A waiting page has none: repeat the call.
+-- Returns the last visible messages below a message's number. A waiting page has none: repeat the call.
 CREATE OR REPLACE FUNCTION msglog_before(room text, number bigint, most integer DEFAULT 100) RETURNS SETOF msglog_page
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -749,7 +885,7 @@ BEGIN
   RETURN QUERY SELECT * FROM _msglog_page(room, _msglog_start(room, number - 1, most), number - 1, most);
 END $$;
 
--- Counts the stored messages after each conversation's read position, in the order of the arrays. It
+-- Counts the visible messages after each conversation's read position, in the order of the arrays. It
 -- stops counting at "most", unless that is null.
 CREATE OR REPLACE FUNCTION msglog_unread(rooms text[], positions bigint[], most integer) RETURNS TABLE (room text, unread bigint)
 LANGUAGE plpgsql STABLE AS $$
@@ -761,8 +897,7 @@ BEGIN
   RETURN QUERY
   SELECT given.name, (
     SELECT count(*) FROM (
-      SELECT FROM (SELECT conversation, seq, message_id FROM messages) m
-      WHERE conversation = given.name AND seq > given.read_up_to AND coalesce(message_id, '') <> '' ORDER BY seq LIMIT most
+      SELECT FROM msglog_visible(given.name) WHERE seq > given.read_up_to AND coalesce(message_id, '') <> '' ORDER BY seq LIMIT most
     ) later)
   FROM unnest(rooms, positions) WITH ORDINALITY given(name, read_up_to, i) ORDER BY given.i;
 END $$;
@@ -774,7 +909,7 @@ BEGIN
   RETURN QUERY SELECT * FROM msglog_unread(rooms, positions, NULL);
 END $$;
 
--- Returns the last stored message of each conversation that has one, in the order of the array. It
+-- Returns the last visible message of each conversation that has one, in the order of the array. It
 -- never waits for a writer, so its numbers are not cursors.
 CREATE OR REPLACE FUNCTION msglog_latest(rooms text[]) RETURNS TABLE (room text, seq bigint, message_id text, body bytea, created_ms bigint)
 LANGUAGE plpgsql STABLE AS $$
@@ -783,8 +918,8 @@ BEGIN
   RETURN QUERY
   SELECT given.name, newest.seq, newest.message_id::text COLLATE "default", newest.body, newest.created_ms
   FROM unnest(rooms) WITH ORDINALITY given(name, i), LATERAL (
-    SELECT m.seq, m.message_id, m.body, m.created_ms FROM messages m
-    WHERE m.conversation = given.name AND coalesce(m.message_id, '') <> '' ORDER BY m.seq DESC LIMIT 1
+    SELECT m.seq, m.message_id, m.body, m.created_ms FROM msglog_visible(given.name) m
+    WHERE coalesce(m.message_id, '') <> '' ORDER BY m.seq DESC LIMIT 1
   ) newest ORDER BY given.i;
 END $$;
 
@@ -815,15 +950,10 @@ EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
   outcome := 'wait';
 END $$;
 
--- A database may grant no function to PUBLIC by default. The roles that could append before an upgrade
--- then need the helpers that it has added.
-FOR caller IN
-  SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
-  FROM pg_proc, aclexplode(coalesce(proacl, acldefault('f', proowner)))
-  WHERE pronamespace = quote_ident(current_schema())::regnamespace AND proname = '_msglog_store'
-LOOP
-  EXECUTE 'GRANT EXECUTE ON FUNCTION _msglog_valid_append, _msglog_check_append, _msglog_refused TO ' || caller;
-END LOOP;
+IF callers IS NOT NULL THEN
+  EXECUTE 'GRANT EXECUTE ON FUNCTION _msglog_valid_append, _msglog_check_append, _msglog_write, _msglog_outcomes, _msglog_history, '
+    || '_msglog_check_voids, msglog_visible, msglog_append_batch, msglog_row TO ' || callers;
+END IF;
 
 -- These settings last for the duration of a call.
 --
@@ -835,7 +965,7 @@ END LOOP;
 -- otherwise. It gives the remaining small sorts a huge cost, which must not start the JIT compiler.
 FOR callable IN
   SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace
-    AND proname ~ '^msglog_(append|append_many|read|follow|follow_many|tail|before|unread|latest|purge)$'
+    AND proname ~ '^msglog_(append|append_many|append_batch|row|read|follow|follow_many|tail|before|unread|latest|purge)$'
 LOOP
   EXECUTE 'ALTER FUNCTION ' || callable || ' SET search_path = ' || quote_ident(current_schema()) || ', pg_temp'
     || ' SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan';
@@ -844,7 +974,7 @@ END LOOP;
 -- The helpers that write fire the application's triggers, which may need the installation's whole
 -- path. The calls must not have it: after the schema is renamed, they could find another log there.
 FOR callable IN
-  SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace AND proname ~ '^_msglog_(store|fill|fill_holes|delete)$'
+  SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace AND proname ~ '^_msglog_(write|fill|fill_holes|delete)$'
 LOOP
   EXECUTE 'ALTER FUNCTION ' || callable || ' SET search_path = '
     || (SELECT string_agg(quote_ident(name), ', ') FROM unnest(current_schemas(false)) name) || ', pg_temp';

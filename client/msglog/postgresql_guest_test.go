@@ -75,6 +75,7 @@ func (r sqlRoom) fewWait() {
 func (r sqlRoom) foreignTables() {
 	r = r.connect("search_path=existing")
 	schema := r.goLog(nil).Schema()
+	r.exec("CREATE COLLATION IF NOT EXISTS public.nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false)")
 	create := func(table string) { r.exec("DROP SCHEMA IF EXISTS existing CASCADE; CREATE SCHEMA existing;" + table) }
 	for _, c := range []struct {
 		right, wrong, want string
@@ -86,6 +87,8 @@ func (r sqlRoom) foreignTables() {
 		{"seq BIGINT", "seq INTEGER", "column seq bigint", false},
 		{"BYTEA", "BYTEA NOT NULL", "column body bytea NULL", false},
 		{"seq)", "seq) DEFERRABLE", "PRIMARY KEY", false},
+		{"CREATE TABLE", "CREATE UNLOGGED TABLE", "SET LOGGED", false},
+		{`conversation TEXT COLLATE "C"`, "conversation TEXT COLLATE public.nocase", "an exact collation", false},
 		{"UNIQUE", "UNIQUE NULLS NOT DISTINCT", "UNIQUE", false},
 	} {
 		create(strings.Replace(schema, c.right, c.wrong, 1))
@@ -93,14 +96,14 @@ func (r sqlRoom) foreignTables() {
 		r.failsWith(err, c.want)
 		if c.goRefuses {
 			_, err = r.goLog(&jumpyCounter{}).Append(r.Context(), "room", "a", nil)
-			r.failsWith(err, "the keys of Log.Schema")
+			r.failsWith(err, "of Log.Schema")
 		}
 	}
 	create(strings.Replace(schema, "BYTEA", "TEXT", 1))
-	sharing, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: &jumpyCounter{}, ShareTransactions: true})
+	sharing, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: &jumpyCounter{}, Space: "conv", ShareTransactions: true})
 	must(r, err)
 	_, err = sharing.Append(r.Context(), "room", "a", nil)
-	r.failsWith(err, "is BYTEA")
+	r.failsWith(err, "than BYTEA")
 
 	create(schema + " PARTITION BY HASH (conversation); ALTER TABLE messages ADD sender text")
 	for i := range 2 {
@@ -140,7 +143,7 @@ func (r sqlRoom) ownerSchema() {
 	must(r, tx.Commit())
 	owner.sees("read($1, 0)", "[1] 1")
 	r.sees("read($1, 0)", "[] 0")
-	r.yields("(SELECT DISTINCT proname FROM pg_proc WHERE proname ~ '^msglog' AND proconfig IS NULL)", "(msglog_grace_ms)")
+	r.yields("(SELECT DISTINCT proname FROM pg_proc WHERE proname ~ '^msglog' AND proconfig IS NULL ORDER BY 1)", "(msglog_grace_ms) (msglog_visible)")
 
 	r.exec(`ALTER SCHEMA "Chat" RENAME TO renamed`)
 	_, err := r.db.Exec("SELECT renamed.msglog_append('room', 1, 'a', '')")
@@ -160,9 +163,9 @@ func (r sqlRoom) readOnly() {
 		r.failsWith(err, want)
 		log := reader.goLog(nil)
 		_, err = log.Read(r.Context(), r.Name(), 0, 1)
-		r.failsWith(err, "accepts inserts")
+		r.failsWith(err, "even readers insert rows")
 		_, err = log.Tail(r.Context(), "empty", 1)
-		r.failsWith(err, "accepts inserts")
+		r.failsWith(err, "even readers insert rows")
 	}
 }
 
@@ -184,7 +187,7 @@ func (r sqlRoom) upgrade() {
 
 // The owner grants no new function to PUBLIC, and has granted those of the earlier release to one role.
 func (r sqlRoom) upgradeKeepsGrants() {
-	released, err := os.ReadFile("testdata/postgresql-0.11.0.sql")
+	released, err := os.ReadFile("testdata/postgresql-0.12.0.sql")
 	must(r, err)
 	r.exec(`CREATE ROLE strict; CREATE ROLE "Sender"; CREATE SCHEMA AUTHORIZATION strict;
 		ALTER DEFAULT PRIVILEGES FOR ROLE strict REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC`)
@@ -195,7 +198,7 @@ func (r sqlRoom) upgradeKeepsGrants() {
 	sender, _ := r.begin(`SET LOCAL ROLE "Sender"; SET LOCAL search_path = strict`)
 	sender.append(1, "a", "", "stored 1")
 	sender.yields("(SELECT outcome FROM msglog_append_many(ARRAY[$1, 'other'], '{1,1}', 'a', ''))", "(duplicate) (stored)", r.Name())
-	r.yields("has_function_privilege('public', 'strict._msglog_refused(text[], bigint[], text, bytea)', 'EXECUTE')", "false")
+	r.yields("has_function_privilege('public', 'strict._msglog_outcomes(text[], bigint[], text[], bytea[])', 'EXECUTE')", "false")
 }
 
 // As in release 0.6.0, a trigger finds the tables of the later schemas in the installation's path.

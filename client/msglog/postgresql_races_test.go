@@ -20,7 +20,15 @@ import (
 // jumpyCounter abandons some numbers, and sometimes a long run of them.
 type jumpyCounter struct{ calls, last atomic.Int64 }
 
-func (c *jumpyCounter) Alloc(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
+func (c *jumpyCounter) AllocMany(_ context.Context, requests []client.Request) (results []client.Result, _ error) {
+	for _, r := range requests {
+		results = append(results, client.Result{First: c.next(r.N)})
+	}
+	return results, nil
+}
+
+// next returns the first of n numbers.
+func (c *jumpyCounter) next(n int64) int64 {
 	step := int64(1)
 	switch calls := c.calls.Add(1); {
 	case calls%23 == 0:
@@ -28,7 +36,7 @@ func (c *jumpyCounter) Alloc(context.Context, client.Key, ...client.CallOption) 
 	case calls%5 == 0:
 		step = 2
 	}
-	return client.Result{First: c.last.Add(step), Count: 1}, nil
+	return c.last.Add(step+n-1) - n + 1
 }
 
 // With almost no grace, readers and writers of both kinds keep racing for the same numbers.
@@ -47,9 +55,9 @@ func (r sqlRoom) races() {
 			}
 			return "stored", err
 		}
-		number, _ := numbers.Alloc(ctx, client.Key{})
+		number := numbers.next(1)
 		for outcome = "wait"; outcome == "wait" && err == nil; {
-			outcome, _, err = r.try(number.First, id, "")
+			outcome, _, err = r.try(number, id, "")
 		}
 		return outcome, err
 	}
@@ -104,11 +112,11 @@ func (r sqlRoom) races() {
 	}
 }
 
-// In each of a few rooms, batches race with the functions of release 0.11.0, and with a reader that purges
+// In each of a few rooms, batches race with the functions of release 0.12.0, and with a reader that purges
 // what it has read. The table cannot tell afterwards what was stored, so the readers are compared with the receipts.
 func (r sqlRoom) racesWithBatches() {
 	const rooms, writers, each = 3, 6, 30
-	released, err := os.ReadFile("testdata/postgresql-0.11.0.sql")
+	released, err := os.ReadFile("testdata/postgresql-0.12.0.sql")
 	must(r, err)
 	r = r.connect("search_path=mixed")
 	r.exec("CREATE SCHEMA mixed;" + string(released))
@@ -133,7 +141,7 @@ func (r sqlRoom) racesWithBatches() {
 	for i := range rooms {
 		room, numbers := fmt.Sprint("room", i), &jumpyCounter{}
 		// The grace period lets a batch repeat its transaction. The functions have none.
-		log, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Grace: 40 * time.Millisecond, ShareTransactions: true})
+		log, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: "conv", Grace: 40 * time.Millisecond, ShareTransactions: true})
 		must(r, err)
 		// send returns 0 if the message needs another number.
 		send := func(viaGo bool, id string) (seq int64, err error) {
@@ -144,9 +152,9 @@ func (r sqlRoom) racesWithBatches() {
 				}
 				return receipt.Seq, err
 			}
-			number, _ := numbers.Alloc(ctx, client.Key{})
+			number := numbers.next(1)
 			for outcome := "wait"; outcome == "wait" && err == nil; {
-				err = r.db.QueryRowContext(ctx, "SELECT outcome, coalesce(stored_seq, 0) FROM msglog_append($1, $2, $3, NULL)", room, number.First, id).Scan(&outcome, &seq)
+				err = r.db.QueryRowContext(ctx, "SELECT outcome, coalesce(stored_seq, 0) FROM msglog_append($1, $2, $3, NULL)", room, number, id).Scan(&outcome, &seq)
 			}
 			return seq, err
 		}

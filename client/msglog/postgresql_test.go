@@ -51,8 +51,10 @@ func TestSQLFunctions(t *testing.T) {
 		"an upgrade from 0.6.0":                       sqlRoom.upgrade,
 		"triggers that use another schema":            sqlRoom.triggers,
 		"another schema":                              sqlRoom.otherSchema,
+		"hidden rows":                                 sqlRoom.hiddenRows,
+		"own columns and changes":                     sqlRoom.changes,
 		"added columns":                               sqlRoom.addedColumns,
-		"races of batches, purges and release 0.11.0": sqlRoom.racesWithBatches,
+		"races of batches, purges and release 0.12.0": sqlRoom.racesWithBatches,
 	} {
 		t.Run(name, func(t *testing.T) { test(sqlRoom{t, source, db, db}) })
 	}
@@ -79,6 +81,11 @@ func testSQLCalls(t *testing.T, source string, db *sql.DB) {
 		"latest messages":                   sqlRoom.latest,
 		"a void below the floor":            sqlRoom.voidBelowTheFloor,
 		"one room in arrays":                sqlRoom.oneRoomInArrays,
+		"batches":                           sqlRoom.batches,
+		"the order of a batch":              sqlRoom.batchOrder,
+		"bad batches":                       sqlRoom.badBatches,
+		"overlapping consumers":             sqlRoom.overlappingConsumers,
+		"copied history":                    sqlRoom.copiedHistory,
 		"bad arguments":                     sqlRoom.badArguments,
 		"races with the Go package":         sqlRoom.races,
 	} {
@@ -259,7 +266,7 @@ func (r sqlRoom) history() {
 }
 
 func (r sqlRoom) goLog(numbers msglog.Allocator) *msglog.Log {
-	log, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Grace: time.Millisecond})
+	log, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: "conv", Grace: time.Millisecond})
 	must(r, err)
 	return log
 }

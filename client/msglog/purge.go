@@ -21,7 +21,7 @@ func (l *Log) purge(ctx context.Context, conversation string, through int64) (er
 	// there during the purge.
 	var page Page
 	for more := true; more && page.Cursor < through; more = len(page.Messages) > 0 {
-		if page, err = l.read(ctx, conversation, page.Cursor, through, MaxLimit, noBody); err != nil {
+		if page, err = l.read(ctx, conversation, page.Cursor, through, MaxLimit, l.noPayload()); err != nil {
 			return err
 		}
 	}
@@ -31,7 +31,7 @@ func (l *Log) purge(ctx context.Context, conversation string, through int64) (er
 		return err
 	}
 	statements := func(tx *sql.Tx) error {
-		if err := l.insertVoids(ctx, tx, []span{{position{conversation, 0}, 0}}, l.dialect.ignoreConflicts); err != nil {
+		if _, err := l.insertVoids(ctx, tx, []span{{position{conversation, 0}, 0}}, l.dialect.ignoreConflicts); err != nil {
 			return err
 		}
 		if _, err := tx.ExecContext(ctx, l.sql("UPDATE $T SET last_seq = ? WHERE conversation = ? AND seq = 0 AND last_seq < ?"), floor, conversation, floor); err != nil {

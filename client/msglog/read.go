@@ -15,6 +15,8 @@ type Message struct {
 	Seq  int64
 	ID   string
 	Body []byte
+	// Columns has the values of Config.Columns as text, apart from those that are NULL.
+	Columns map[string]string
 	// Time is from the writer's clock, so a later message may have an earlier time.
 	Time time.Time
 }
@@ -49,7 +51,7 @@ func (l *Log) Read(ctx context.Context, conversation string, cursor int64, limit
 	if !l.storable(conversation) {
 		return Page{}, fmt.Errorf("msglog: %w", l.checkText("conversation", conversation))
 	}
-	page, err := l.read(ctx, conversation, cursor, math.MaxInt64, limit, "body")
+	page, err := l.read(ctx, conversation, cursor, math.MaxInt64, limit, l.payload(nil))
 	if err != nil {
 		return Page{}, fmt.Errorf("msglog: reading %q after %d: %w", conversation, cursor, err)
 	}
@@ -62,19 +64,16 @@ type row struct {
 	last int64
 }
 
-// noBody is an SQL expression for an empty body, which avoids transferring the real one.
-const noBody = "SUBSTR(body, 1, 0)"
-
 // read returns the next page after a cursor. It neither waits for nor voids numbers above through,
 // but may return messages above it.
-func (l *Log) read(ctx context.Context, conversation string, cursor, through int64, limit int, body string) (Page, error) {
+func (l *Log) read(ctx context.Context, conversation string, cursor, through int64, limit int, payload string) (Page, error) {
 	page := Page{Cursor: cursor}
 	if err := l.checkTable(ctx); err != nil {
 		return page, err
 	}
 	start, awaited := time.Now(), int64(0)
 	for {
-		rows, err := l.rows(ctx, conversation, page.Cursor, limit, body)
+		rows, err := l.rows(ctx, conversation, page.Cursor, limit, payload)
 		if err != nil {
 			return page, err
 		}
@@ -136,26 +135,16 @@ func (p *Page) advance(rows []row, limit int) []row {
 
 // rows returns the rows after the cursor. For a consistent view, the same query also returns the
 // row that records purges (seq 0) and the last row at or before the cursor.
-func (l *Log) rows(ctx context.Context, conversation string, cursor int64, limit int, body string) (all []row, err error) {
-	const columns = "SELECT seq, last_seq, created_ms, message_id, "
-	found, err := l.db.QueryContext(ctx, l.sql(
-		"SELECT * FROM ("+columns+noBody+" AS body FROM $T WHERE conversation = ? AND "+purgeMarker+") marker UNION ALL "+
-			"SELECT * FROM ("+columns+body+" AS body FROM $T WHERE conversation = ? AND seq > ? ORDER BY seq LIMIT ?) later UNION ALL "+
-			"SELECT * FROM ("+columns+noBody+" AS body FROM $T WHERE conversation = ? AND seq <= ? ORDER BY seq DESC LIMIT 1) earlier ORDER BY seq"),
-		conversation, conversation, cursor, limit, conversation, cursor)
-	if err != nil {
-		return nil, err
-	}
-	defer found.Close()
-	for found.Next() {
-		var r row
-		var id sql.NullString
-		var created int64
-		if err := found.Scan(&r.Seq, &r.last, &created, &id, &r.Body); err != nil {
-			return nil, err
-		}
-		r.ID, r.Time = id.String, time.UnixMilli(created)
+func (l *Log) rows(ctx context.Context, conversation string, cursor int64, limit int, payload string) (all []row, err error) {
+	const columns = "SELECT " + rowColumns
+	none := l.noPayload()
+	query := "SELECT * FROM (" + columns + none + " FROM $T WHERE conversation = ? AND " + purgeMarker + ") marker UNION ALL " +
+		"SELECT * FROM (" + columns + payload + " FROM $T WHERE conversation = ? AND seq > ? ORDER BY seq LIMIT ?) later UNION ALL " +
+		"SELECT * FROM (" + columns + none + " FROM $T WHERE conversation = ? AND seq <= ? ORDER BY seq DESC LIMIT 1) earlier ORDER BY seq"
+	err = l.query(ctx, l.db, query, []any{conversation, conversation, cursor, limit, conversation, cursor}, func(found *sql.Rows) error {
+		r, err := l.scanRow(found)
 		all = append(all, r)
-	}
-	return all, found.Err()
+		return err
+	})
+	return all, err
 }

@@ -22,16 +22,14 @@ type semaphore struct {
 type semaphoreKind int
 
 const (
-	conversationSemaphore semaphoreKind = iota // the appends to one conversation
-	fanOutSemaphore                            // the fan-outs of one message ID
-	admissionSemaphore                         // the appends between allocation and the first transaction
-	sharingSemaphore                           // the same, for calls of Append that join batches
-	batchSemaphore                             // the batches that write to one table
-	sharedWritesSemaphore                      // the batches of all tables, and their members that continue alone
+	checkSemaphore        semaphoreKind = iota // the checks of one table
+	conversationSemaphore                      // the calls' own deliveries to one conversation
+	fanOutSemaphore                            // their deliveries to several conversations that begin with one message ID
+	admissionSemaphore                         // the deliveries between allocation and the first transaction
 	absentSemaphore                            // the readers that wait for one absent number
 	voidSemaphore                              // the readers' void attempts in one conversation
 	allVoidsSemaphore                          // the void attempts of all conversations
-	sqliteSemaphore                            // all write transactions on SQLite
+	connectionSemaphore                        // all write transactions
 )
 
 type semaphoreKey struct {
@@ -74,10 +72,10 @@ func enter(ctx context.Context, key semaphoreKey, slots int) (g *semaphore, leav
 	}
 }
 
-// appendsMax is how many appends may hold numbers for which they have not yet tried a transaction.
+// appendsMax is how many deliveries may hold numbers for which they have not yet tried a transaction.
 // More than the database can serve at once would only let those numbers become overdue.
 func (l *Log) appendsMax() int {
-	pool := l.db.Stats().MaxOpenConnections
+	pool, _ := poolLimit(l.db)
 	switch {
 	case l.cfg.Dialect == SQLite:
 		return 8
@@ -87,15 +85,19 @@ func (l *Log) appendsMax() int {
 	return pool
 }
 
-// sharingAppendsMax replaces appendsMax for calls of Append that join batches, because a connection serves
-// many of those at once. The limits below must not grow with it: several processes would then have more than
-// fenceWidth numbers under way in one conversation.
-func (l *Log) sharingAppendsMax() int { return 8 * l.appendsMax() }
+// transactionsMax is how many write transactions may be open. They can outlast their deliveries' admission and
+// their callers, and a pool may have no limit of its own.
+func (l *Log) transactionsMax() int {
+	if l.cfg.Dialect == SQLite {
+		return 1
+	}
+	return l.appendsMax()
+}
 
 // voidsMax is how many void attempts may hold connections at once.
 func (l *Log) voidsMax() int { return max(l.appendsMax()/4, 1) }
 
-// conversationAppendsMax is how many appends to one conversation may be under way. It leaves half
-// of the pool to other conversations. It does not exceed fenceWidth, so that a process's own
+// conversationAppendsMax is how many unshared deliveries to one conversation may be under way. It leaves
+// half of the pool to other conversations. It does not exceed fenceWidth, so that a process's single
 // appends never look like a long gap.
 func (l *Log) conversationAppendsMax() int { return min(max(l.appendsMax()/2, 2), fenceWidth) }

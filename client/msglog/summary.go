@@ -7,15 +7,15 @@ import (
 	"iter"
 	"slices"
 	"strconv"
-	"time"
 )
 
-// Unread counts the stored messages after each conversation's read position. Unused numbers are not
-// counted. The cost is proportional to the number of unread messages; see UnreadUpTo.
+// Unread counts the stored messages after each conversation's read position. Unused numbers, and messages
+// that fail Config.Visible, are not counted. The cost is proportional to the number of unread
+// messages; see UnreadUpTo.
 func (l *Log) Unread(ctx context.Context, read map[string]int64) (map[string]int64, error) {
-	count := "SELECT column1, (SELECT COUNT(message_id) FROM $T WHERE conversation = column2 AND seq > column3)"
+	count := "SELECT column1, (SELECT COUNT(message_id) FROM $T WHERE conversation = column2 AND seq > column3 AND " + l.isVisible() + ")"
 	if l.cfg.Dialect == PostgreSQL {
-		count = "SELECT column1, COUNT(message_id) FROM (" + laterIDs + ") later"
+		count = "SELECT column1, COUNT(message_id) FROM (" + l.laterIDs() + ") later"
 	}
 	return l.countUnread(ctx, count, read)
 }
@@ -26,19 +26,24 @@ func (l *Log) UnreadUpTo(ctx context.Context, read map[string]int64, limit int) 
 	if limit < 1 {
 		return nil, fmt.Errorf("msglog: counting unread messages: %w", invalid("the limit is %d: want at least 1", limit))
 	}
-	first := "SELECT seq FROM $T WHERE conversation = column2 AND seq > column3 AND " + isMessage + " ORDER BY seq"
+	first := "SELECT seq FROM $T WHERE conversation = column2 AND seq > column3 AND " + isMessage + " AND " + l.isVisible() + " ORDER BY seq"
 	if l.cfg.Dialect == PostgreSQL {
-		first = "SELECT FROM (" + laterIDs + ") later WHERE message_id IS NOT NULL"
+		first = "SELECT FROM (" + l.laterIDs() + ") later WHERE message_id IS NOT NULL"
 	}
 	return l.countUnread(ctx, "SELECT column1, COUNT(*) FROM ("+first+" LIMIT "+strconv.Itoa(limit)+") capped", read)
 }
 
 // laterIDs selects the rows after a position on PostgreSQL. The order and the hidden null limit select the
 // primary key; see hideValues.
-const laterIDs = "SELECT message_id FROM $T WHERE conversation = column2 AND seq > column3 ORDER BY seq LIMIT (SELECT CAST(NULL AS BIGINT))"
+func (l *Log) laterIDs() string {
+	return "SELECT message_id FROM $T WHERE conversation = column2 AND seq > column3 AND " + l.isVisible() + " ORDER BY seq LIMIT (SELECT CAST(NULL AS BIGINT))"
+}
 
 // countUnread runs a selection of forEach that yields a position's index and its count.
 func (l *Log) countUnread(ctx context.Context, count string, read map[string]int64) (map[string]int64, error) {
+	if err := l.checkOnce(ctx, false); err != nil {
+		return nil, fmt.Errorf("msglog: %w", err)
+	}
 	unread, positions := make(map[string]int64, len(read)), make([]position, 0, len(read))
 	for c, seq := range read {
 		unread[c], positions = 0, append(positions, position{c, seq})
@@ -58,12 +63,15 @@ func (l *Log) countUnread(ctx context.Context, count string, read map[string]int
 	return unread, nil
 }
 
-// Latest returns the stored message with the highest number in each conversation, for a list of
+// Latest returns the visible message with the highest number in each conversation, for a list of
 // conversations. Those without messages are absent from the result. It never waits for a writer, so
 // its numbers are not cursors; use Tail to open a conversation.
 func (l *Log) Latest(ctx context.Context, conversations []string) (map[string]Message, error) {
-	const newest = "SELECT * FROM (SELECT conversation, seq, created_ms, message_id, body FROM $T WHERE conversation = column2 AND " +
-		isMessage + " ORDER BY seq DESC LIMIT 1) newest"
+	if err := l.checkOnce(ctx, false); err != nil {
+		return nil, fmt.Errorf("msglog: %w", err)
+	}
+	newest := "SELECT * FROM (SELECT conversation, " + rowColumns + l.payload(nil) + " FROM $T WHERE conversation = column2 AND " +
+		isMessage + " AND " + l.isVisible() + " ORDER BY seq DESC LIMIT 1) newest"
 	latest, positions := make(map[string]Message, len(conversations)), make([]position, len(conversations))
 	for i, c := range conversations {
 		positions[i].conversation = c
@@ -72,11 +80,8 @@ func (l *Log) Latest(ctx context.Context, conversations []string) (map[string]Me
 		query, args := l.forEach(newest, spansAt(chunk))
 		err := l.query(ctx, l.db, query, args, func(rows *sql.Rows) error {
 			var conversation string
-			var m Message
-			var created int64
-			err := rows.Scan(&conversation, &m.Seq, &created, &m.ID, &m.Body)
-			m.Time = time.UnixMilli(created)
-			latest[conversation] = m
+			r, err := l.scanRow(rows, &conversation)
+			latest[conversation] = r.Message
 			return err
 		})
 		if err != nil {

@@ -1,12 +1,14 @@
 package msglog
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/backoff"
@@ -26,44 +28,44 @@ const cleanupTimeout = 2 * time.Second
 // write runs the Log's statements and then the application's callback, which may be nil, in one
 // transaction. The statements wait only briefly for locks; see isLocked. The callback runs with the
 // connection's own setting.
+//
+// If ctx ends during the commit, write returns and the commit goes on; see connection.go.
 func (l *Log) write(ctx context.Context, statements, callback func(*sql.Tx) error) error {
-	if l.cfg.Dialect == SQLite {
-		_, leave, err := enter(ctx, semaphoreKey{db: l.db, kind: sqliteSemaphore}, 1)
-		if err != nil {
-			return err
-		}
-		defer leave()
-		// The context ends the transaction even if the callback hangs.
-		defer context.AfterFunc(ctx, leave)()
-	}
-
-	// A cancellation must not return the connection to the pool while its lock wait is shortened.
-	// The transaction therefore follows ctx only before and after that period.
-	txCtx, abort := context.WithCancel(context.WithoutCancel(ctx))
-	defer abort()
-	detach := context.AfterFunc(ctx, abort)
-	tx, err := l.db.BeginTx(txCtx, &sql.TxOptions{Isolation: l.dialect.isolation})
-	if !detach() {
-		return ctx.Err()
-	}
+	t, err := l.begin(ctx)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback() }()
-	if err := l.withShortLockWait(ctx, tx, statements, callback != nil); err != nil {
-		return err
-	}
-	defer context.AfterFunc(ctx, abort)()
+	// The transaction ends once, by the first of these two.
+	var ending sync.Once
+	outcome := make(chan error, 1)
+	rollBack := func() { ending.Do(func() { go func() { t.rollBack(); outcome <- nil }() }) }
+	commit := func() { ending.Do(func() { go func() { outcome <- t.commit() }() }) }
+	defer rollBack() // The callback may panic.
 
-	if callback != nil {
-		if err := callback(tx); err != nil {
-			return err
+	// A cancellation must not return the connection to the pool while its lock wait is shortened.
+	// The transaction therefore follows ctx only after that period.
+	err = l.withShortLockWait(ctx, t.Tx, statements, callback != nil)
+	if err == nil && callback != nil {
+		t.unwatch()
+		if l.cfg.Dialect != SQLite {
+			t.leave() // A slow callback keeps no other conversation waiting.
+		}
+		stop := context.AfterFunc(ctx, rollBack) // The context ends the transaction even if the callback hangs.
+		if err = callback(t.Tx); stop() {
+			t.unwatch = l.watch(t.leave)
 		}
 	}
-	if err := ctx.Err(); err != nil {
-		return err
+	if err = cmp.Or(err, ctx.Err()); err == nil {
+		commit()
+	} else {
+		rollBack()
 	}
-	return tx.Commit()
+	select {
+	case failure := <-outcome:
+		return cmp.Or(err, failure)
+	case <-ctx.Done():
+		return cmp.Or(err, ctx.Err())
+	}
 }
 
 // withShortLockWait runs statements with a short lock timeout. The server must enforce it: MySQL

@@ -61,6 +61,8 @@ func (h vacancy) cohort() cohort {
 type voiding struct {
 	// changed has the conversations in which a vacancy is gone.
 	changed map[string]bool
+	// hidden has the error of each conversation whose vacancy is a hidden row.
+	hidden map[string]error
 	// more is set if vacancies remain only because of voidRowsMax.
 	more bool
 }
@@ -69,10 +71,17 @@ type voiding struct {
 func (l *Log) voidOverdue(ctx context.Context, scans []scan) (voiding, error) {
 	vacancies := overdueVacancies(scans)
 	search := voidSearch{left: vacancies, pieceSize: len(vacancies), rowsLeft: voidRowsMax}
-	result := voiding{changed: map[string]bool{}}
+	result := voiding{changed: map[string]bool{}, hidden: map[string]error{}}
 	for search.continues() {
 		piece := search.nextPiece()
 		done, err := l.tryVoid(ctx, piece)
+		if hidden, ok := errors.AsType[hiddenRows](err); ok {
+			for _, p := range hidden {
+				result.hidden[p.conversation] = hiddenRows{p}
+			}
+			search.left = slices.DeleteFunc(search.left, func(h vacancy) bool { return result.hidden[h.conversation] != nil })
+			continue
+		}
 		if err != nil {
 			return result, err
 		}
@@ -195,6 +204,8 @@ func (l *Log) tryVoid(ctx context.Context, vacancies []vacancy) (done bool, err 
 		return true, nil
 	case ctx.Err() != nil:
 		return false, ctx.Err()
+	case errors.Is(err, ErrHiddenRow):
+		return false, err
 	case len(vacancies) > 1, l.isLocked(err), errors.Is(err, errFenced):
 		return false, nil
 	}

@@ -3,6 +3,8 @@ package msglog
 import (
 	"context"
 	"database/sql"
+	"errors"
+	"fmt"
 	"slices"
 )
 
@@ -20,14 +22,14 @@ func (s span) rows() int { return int(min(s.last-s.seq, fenceWidth)) + 1 }
 func (l *Log) void(ctx context.Context, absent []span) error {
 	sorted := slices.SortedFunc(slices.Values(absent), func(a, b span) int { return a.compare(b.position) })
 	var numbers []span
-	var ends []*ticket
+	var ends []ticket
 	inFirstConversation := sorted[0]
 	for _, run := range sorted {
 		if run.conversation == inFirstConversation.conversation {
 			inFirstConversation.last = run.last
 		}
 		if run.long() {
-			ends = append(ends, &ticket{position: position{run.conversation, run.last}, voidGap: true})
+			ends = append(ends, ticket{span: span{position{run.conversation, run.last}, run.last}, voidGap: true})
 		} else {
 			numbers = append(numbers, following(run.conversation, run.seq-1, int64(run.rows()))...)
 		}
@@ -36,10 +38,89 @@ func (l *Log) void(ctx context.Context, absent []span) error {
 		if err := l.failIfLocked(ctx, tx, inFirstConversation); err != nil {
 			return err
 		}
-		if err := l.insertVoids(ctx, tx, numbers, l.dialect.ignoreConflicts); err != nil || len(ends) == 0 {
+		inserted, err := l.insertVoids(ctx, tx, numbers, l.dialect.ignoreConflicts)
+		if err == nil && inserted < int64(len(numbers)) {
+			err = l.checkCovered(ctx, tx, numbers)
+		}
+		if err != nil || len(ends) == 0 {
 			return err
 		}
 		return l.insert(ctx, tx, ends)
+	})
+}
+
+// ErrHiddenRow means that a number has a row that the reader cannot select, so the reader cannot pass it.
+var ErrHiddenRow = errors.New("the table has a row that this connection cannot see: " +
+	"let row-level security show all rows of a conversation or none, and give each tenant its own gateway")
+
+// hiddenRows is an ErrHiddenRow with the first such number of each conversation.
+type hiddenRows []position
+
+func (h hiddenRows) Error() string {
+	return fmt.Sprintf("number %d of %q: %v", h[0].seq, h[0].conversation, ErrHiddenRow)
+}
+
+func (hiddenRows) Unwrap() error { return ErrHiddenRow }
+
+// checkCovered reads numbers back after their voids have met conflicts. If a conflicting row is hidden, the reader would
+// repeat its voids for ever. Its other voids must be rolled back, because it may be looking as the wrong tenant.
+func (l *Log) checkCovered(ctx context.Context, tx *sql.Tx, numbers []span) error {
+	positions := make([]position, len(numbers))
+	for i, n := range numbers {
+		positions[i] = n.position
+	}
+	covers, err := l.covered(ctx, tx, positions...)
+	if err != nil {
+		return err
+	}
+	var hidden hiddenRows
+	for i, p := range positions {
+		if covers[i].last < p.seq && (len(hidden) == 0 || hidden[len(hidden)-1].conversation != p.conversation) {
+			hidden = append(hidden, p)
+		}
+	}
+	if len(hidden) > 0 {
+		return hidden
+	}
+	return nil
+}
+
+// voidUnused voids the numbers that writers have given up. It does not end with ctx. If it fails, readers
+// void the numbers after the grace period.
+//
+// A placeholder must obey the same rules as a message (see fence.go). voidUnused therefore skips the numbers that are
+// taken, or that follow a long gap which this writer may not void yet. A placeholder inside a long gap would let a slow
+// writer store the next number.
+func (l *Log) voidUnused(ctx context.Context, unused []ticket) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+	slices.SortFunc(unused, func(a, b ticket) int { return a.compare(b.position) })
+	unused = joined(unused)
+	ends := make([]span, len(unused))
+	for i, t := range unused {
+		ends[i] = t.end()
+	}
+	// The range below may be about to commit, so the first attempt takes the numbers that have to wait too.
+	waits := true
+	_ = l.retry(ctx, func() error {
+		found, err := l.neighborsOf(ctx, l.db, ends)
+		if err != nil {
+			return err
+		}
+		var free []ticket
+		for i, t := range unused {
+			if t.neighbors = found[i]; t.inHistory || t.below >= t.last {
+				continue
+			}
+			if t.seq = max(t.seq, t.below+1); waits || !t.mustWait() {
+				free = append(free, t)
+			}
+		}
+		if len(free) == 0 {
+			return nil
+		}
+		waits = false
+		return l.writeVoids(ctx, func(tx *sql.Tx) error { return l.insert(ctx, tx, free) })
 	})
 }
 

@@ -73,12 +73,12 @@ type afterAlloc struct {
 	fault func(seq int64)
 }
 
-func (a *afterAlloc) Alloc(ctx context.Context, key client.Key, opts ...client.CallOption) (client.Result, error) {
-	r, err := a.Client.Alloc(ctx, key, opts...)
+func (a *afterAlloc) AllocMany(ctx context.Context, requests []client.Request) ([]client.Result, error) {
+	results, err := a.Client.AllocMany(ctx, requests)
 	if err == nil {
-		a.once.Do(func() { a.fault(r.First) })
+		a.once.Do(func() { a.fault(results[0].First) })
 	}
-	return r, err
+	return results, err
 }
 
 // faultyCommits is a driver.Connector that injects a fault before a commit.
@@ -293,18 +293,21 @@ func upTo(acknowledged map[int64][]string, cursor int64) (history []string) {
 	return history
 }
 
-// withoutFence changes the control's table, so that a void does not stop a late writer.
-func withoutFence(dialect msglog.Dialect, schema string) string {
-	if dialect != msglog.PostgreSQL {
-		return strings.Replace(schema, "PRIMARY KEY (conversation, seq),", "", 1)
+// withoutFence changes the control's table, so that a void does not stop a late writer. It returns the statements.
+func withoutFence(dialect msglog.Dialect, schema string) []string {
+	const void = "DELETE FROM unfenced WHERE conversation = NEW.conversation AND seq = NEW.seq AND last_seq = seq AND message_id IS NULL"
+	switch dialect {
+	case msglog.PostgreSQL:
+		return []string{
+			schema, "CREATE FUNCTION delete_void() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN " + void + "; RETURN NEW; END $$",
+			"CREATE TRIGGER late BEFORE INSERT ON unfenced FOR EACH ROW WHEN (NEW.message_id IS NOT NULL) EXECUTE FUNCTION delete_void()",
+		}
+	case msglog.SQLite:
+		return []string{schema, "CREATE TRIGGER late BEFORE INSERT ON unfenced WHEN NEW.message_id IS NOT NULL BEGIN " + void + "; END"}
 	}
-	// Here the log refuses a table without its primary key.
-	return schema + `;
-		CREATE FUNCTION delete_void() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-			DELETE FROM unfenced WHERE conversation = NEW.conversation AND seq = NEW.seq AND last_seq = seq AND message_id IS NULL;
-			RETURN NEW;
-		END $$;
-		CREATE TRIGGER late BEFORE INSERT ON unfenced FOR EACH ROW WHEN (NEW.message_id IS NOT NULL) EXECUTE FUNCTION delete_void()`
+	// MySQL's triggers cannot change their own table. A view hides from the log that the key is missing.
+	table := strings.NewReplacer("PRIMARY KEY (conversation, seq),", "", "unfenced", "keyless").Replace(schema)
+	return []string{table, "CREATE VIEW unfenced AS SELECT * FROM keyless"}
 }
 
 // Clients send through two application processes while readers follow every conversation, and others
@@ -312,7 +315,7 @@ func withoutFence(dialect msglog.Dialect, schema string) string {
 // Halfway through, it also kills an AllocSvr and erases its memory.
 func TestEveryReaderSeesEveryAcknowledgedMessageOnce(t *testing.T) {
 	t.Run("alone", func(t *testing.T) { testReadersUnderFaults(t, false, 3) })
-	// More devices make more appends meet in a batch.
+	// Each request has a Log of its own, so its append takes the queue's path without companions.
 	t.Run("sharing", func(t *testing.T) { testReadersUnderFaults(t, true, 6) })
 }
 
@@ -341,12 +344,14 @@ func testReadersUnderFaults(t *testing.T, share bool, devices int) {
 			addSpace(t, seqsvr, append([]string{table.name + ":" + table.kind}, table.spaceFlags...)...)
 			messages, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: numbers, Space: table.name, Table: table.name, Grace: grace})
 			must(t, err)
-			schema := messages.Schema()
+			schema := []string{messages.Schema()}
 			if table.unfenced {
-				schema = withoutFence(d.Dialect, schema)
+				schema = withoutFence(d.Dialect, schema[0])
 			}
-			_, err = db.Exec(schema)
-			must(t, err)
+			for _, statement := range schema {
+				_, err = db.Exec(statement)
+				must(t, err)
+			}
 			for r, room := range rooms {
 				at := [2]string{table.name, room}
 				// The first writer is always overtaken, so that the control fails under any timing.
@@ -449,7 +454,7 @@ func testReadersUnderFaults(t *testing.T, share bool, devices int) {
 			t.Logf("%s: wrong histories: %d forwards, %d backwards", table.name, len(forwards), len(backwards))
 			for _, wrong := range [][]string{forwards, backwards} {
 				if (len(wrong) > 0) != table.unfenced {
-					t.Errorf("seed %d, table %s: only a table without its primary key must fail: %q", *seed, table.name, wrong)
+					t.Errorf("seed %d, table %s: only a table without its fence must fail: %q", *seed, table.name, wrong)
 				}
 			}
 		}

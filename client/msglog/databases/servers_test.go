@@ -20,7 +20,7 @@ type database = logtest.Database
 
 var must = testenv.Must
 
-var starters = map[string]func(testing.TB) database{"PostgreSQL": startPostgreSQL, "MariaDB": startMariaDB, "SQLite": startSQLite}
+var starters = map[string]func(testing.TB) database{"PostgreSQL": startPostgreSQL, "MariaDB": startMariaDB, "MySQL": startMySQL, "SQLite": startSQLite}
 
 func onEachDatabase(t *testing.T, test func(*testing.T, database)) {
 	for name, start := range starters {
@@ -44,5 +44,11 @@ func startPostgreSQL(t testing.TB) database {
 func startMariaDB(t testing.TB) database {
 	return database{Dialect: msglog.MySQL, Driver: "mysql", Source: testdb.MariaDB(t, "mysql")}
 }
+
+func startMySQL(t testing.TB) database {
+	return database{Dialect: msglog.MySQL, Driver: "mysql", Source: testdb.MySQL(t, "mysql")}
+}
+
+func TestFailoverLosesNoAcknowledgedMessage(t *testing.T) { logtest.Failover(t, "pgx") }
 
 func TestMessageLogBehavesTheSameOnEveryDatabase(t *testing.T) { onEachDatabase(t, logtest.Run) }

@@ -39,6 +39,20 @@ func PostgreSQL(t testing.TB, driver string, settings ...string) string {
 	return source
 }
 
+// Standby starts a copy of the PostgreSQL server on a loopback port, which streams from it. It returns its own loopback port.
+func Standby(t testing.TB, driver, primaryPort string) (port string) {
+	s := newServer(t, "postgres", "/usr/lib/postgresql/*/bin")
+	backup := s.command("pg_basebackup", "--host=127.0.0.1", "--port="+primaryPort, "--username=test", "--pgdata="+s.dir+"/data",
+		"--write-recovery-conf", "--no-sync", "--checkpoint=fast")
+	if out, err := backup.CombinedOutput(); err != nil {
+		t.Fatalf("pg_basebackup: %v\n%s", err, out)
+	}
+	_, port, _ = net.SplitHostPort(testenv.FreeAddr(t))
+	s.serve(syscall.SIGQUIT, "postgres", "-D", s.dir+"/data", "-k", s.dir, "-h", "127.0.0.1", "-p", port, "-c", "fsync=off")
+	s.await(driver, "postgres://test@127.0.0.1:"+port+"/postgres?sslmode=disable", "SELECT 1")
+	return port
+}
+
 // PgBouncer starts a pooler in transaction mode for a PostgreSQL server on a loopback port, and returns its
 // own loopback port. It keeps no prepared statements.
 func PgBouncer(t testing.TB, driver, serverPort string) (port string) {
@@ -64,6 +78,32 @@ func MariaDB(t testing.TB, driver string) string {
 	return source + "test"
 }
 
+// MySQL is like MariaDB for MySQL itself, whose directory of binaries is in SEQ_MYSQL_BIN.
+func MySQL(t testing.TB, driver string) string {
+	bin := os.Getenv("SEQ_MYSQL_BIN")
+	if bin == "" {
+		t.Skip("SEQ_MYSQL_BIN is not set")
+	}
+	// This server accepts root, and its binaries may be in a directory that no other user can reach.
+	s := &server{t: t, bin: bin, dir: shortTempDir(t)}
+	args := []string{"--no-defaults", "--user=root", "--datadir=" + s.dir + "/data", "--tmpdir=" + s.dir, "--innodb-redo-log-capacity=32M"}
+	if out, err := s.command("mysqld", append(args, "--initialize-insecure")...).CombinedOutput(); err != nil {
+		t.Fatalf("mysqld: %v\n%s", err, out)
+	}
+	s.serve(syscall.SIGKILL, "mysqld", append(args, "--socket="+s.dir+"/socket", "--skip-networking", "--mysqlx=0", "--performance-schema=0", "--skip-log-bin")...)
+	source := "root@unix(" + s.dir + "/socket)/"
+	s.await(driver, source, "CREATE DATABASE IF NOT EXISTS test")
+	return source + "test"
+}
+
+// shortTempDir is like t.TempDir, with a path that is short enough for a socket.
+func shortTempDir(t testing.TB) string {
+	dir, err := os.MkdirTemp("", "db")
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
 // server runs a database server in a private directory. It drops root privileges, because the
 // databases refuse to run as root.
 type server struct {
@@ -80,10 +120,11 @@ func newServer(t testing.TB, program, debianDir string) *server {
 	if len(found) == 0 {
 		t.Skipf("%s is not installed", program)
 	}
-	dir, err := os.MkdirTemp("", "db") // a socket needs a short path
+	// The server's other programs are beside the target of a link.
+	path, err := filepath.EvalSymlinks(found[len(found)-1])
 	must(t, err)
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	s := &server{t: t, bin: filepath.Dir(found[len(found)-1]), dir: dir}
+	dir := shortTempDir(t)
+	s := &server{t: t, bin: filepath.Dir(path), dir: dir}
 	if os.Getuid() == 0 {
 		nobody, err := user.Lookup("nobody")
 		must(t, err)

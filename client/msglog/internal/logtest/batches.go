@@ -3,15 +3,17 @@ package logtest
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
-	"math"
 	"runtime/pprof"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
@@ -25,8 +27,14 @@ type batches struct {
 	ctx     context.Context
 	counted *counter
 	db      *sql.DB
-	// grace is that of the writers. By default it is so long that no batch counts as hung or gives up its search.
+	// grace is that of the writers. By default it is so long that no delivery counts as hung.
 	grace time.Duration
+	// scripts has the next numbers of each conversation for the Log of start, which is made at its first use.
+	mu       sync.Mutex
+	scripts  map[string][]client.Result
+	scripted *msglog.Log
+	// turns holds the allocations of together.
+	turns gate
 	// label marks the test's goroutines, and prefix begins the names of its conversations.
 	label, prefix string
 }
@@ -34,13 +42,16 @@ type batches struct {
 var batchTests atomic.Int64
 
 func (d Database) startBatches(t *testing.T) *batches {
-	b := &batches{T: t, d: d, counted: &counter{driver: d.Open(t).Driver(), source: d.Source}, grace: time.Hour}
+	b := &batches{T: t, d: d, counted: &counter{driver: d.Open(t).Driver(), source: d.Source}, grace: time.Hour, scripts: map[string][]client.Result{}}
 	b.label = fmt.Sprintf("batch%d-", batchTests.Add(1))
 	b.prefix = b.label
 	b.db = sql.OpenDB(b.counted)
 	t.Cleanup(func() { b.db.Close() })
 	t.Cleanup(func() {
 		testenv.Eventually(t, Timeout, "the log's goroutines have ended", func() bool { return b.goroutines("/msglog.") == 0 })
+		if n := b.counted.cancelledCommits.Load(); n > 0 {
+			t.Errorf("%d commits were cancelled", n)
+		}
 	})
 	ctx, cancel := context.WithTimeout(pprof.WithLabels(t.Context(), pprof.Labels("test", b.label)), Timeout)
 	t.Cleanup(cancel)
@@ -64,14 +75,14 @@ func (b *batches) goroutines(function string) (n int) {
 	return n
 }
 
-// members counts the calls that wait for their batches.
-func (b *batches) members() int { return b.goroutines("(*Log).writeShared+") }
+// members counts the calls that wait for shared deliveries.
+func (b *batches) members() int { return b.goroutines("(*call).share+") }
 
-// awaitMembers waits until at least n calls have joined a batch.
+// awaitMembers waits until at least n calls have joined the queue.
 func (b *batches) awaitMembers(n int) {
 	b.Helper()
-	testenv.Eventually(b, Timeout, fmt.Sprint(n, " calls wait for a batch"), func() bool {
-		return b.members() >= n && b.goroutines("(*Log).joinBatch+") == 0
+	testenv.Eventually(b, Timeout, fmt.Sprint(n, " calls wait for a delivery"), func() bool {
+		return b.members() >= n && b.goroutines("(*queue).add+") == 0
 	})
 }
 
@@ -87,13 +98,22 @@ func (b *batches) awaitHeld(g *gate, n int) {
 	testenv.Eventually(b, Timeout, fmt.Sprint(n, " transactions are held"), func() bool { return g.holding() == n })
 }
 
-// together keeps transactions from beginning until the n calls that start makes have joined a batch.
-func (b *batches) together(n int, start func()) {
+// together takes both turns of a log's queue until the n calls that start makes have joined it. The calls that take the
+// turns get no numbers, and so begin no transaction. The log's grace period must be long.
+func (b *batches) together(log *msglog.Log, n int, start func()) {
 	b.Helper()
-	release := b.hold(&b.counted.begins, math.MaxInt)
+	release := b.hold(&b.turns, 2)
+	var blockers []*call
+	for i := range 2 {
+		blockers = append(blockers, b.startWith(log, "turn", "a", nil))
+		b.awaitHeld(&b.turns, i+1)
+	}
 	start()
-	b.awaitMembers(n)
+	b.awaitMembers(2 + n)
 	release()
+	for _, c := range blockers {
+		<-c.done
+	}
 }
 
 // limitPool limits the connections, and returns how many appends the log then admits without sharing.
@@ -105,8 +125,54 @@ func (b *batches) limitPool() int {
 
 func (b *batches) room(name any) string { return fmt.Sprint(b.prefix, name) }
 
+// log returns a Log that has checked its table. The statements and transactions of that check are not counted.
 func (b *batches) log(numbers msglog.Allocator) *msglog.Log {
-	return b.d.newLog(b, b.db, numbers, b.grace)
+	log := b.d.newLog(b, b.db, takesTurns{numbers, b}, b.grace)
+	_, err := log.Read(b.ctx, b.room("unused"), 0, 1)
+	must(b, err)
+	if b.d.Dialect == msglog.SQLite {
+		b.counted.transactions.forgetLast()
+	}
+	b.counted.texts.Clear()
+	return log
+}
+
+// takesTurns holds the allocations of together, and passes the others on.
+type takesTurns struct {
+	numbers msglog.Allocator
+	b       *batches
+}
+
+func (a takesTurns) AllocMany(ctx context.Context, requests []client.Request) ([]client.Result, error) {
+	if requests[0].Key.Text() == a.b.room("turn") {
+		a.b.turns.pass()
+		return nil, client.ErrExhausted
+	}
+	return a.numbers.AllocMany(ctx, requests)
+}
+
+// shared returns the Log of start.
+func (b *batches) shared() *msglog.Log {
+	if b.scripted == nil {
+		b.scripted = b.log(allocFunc(func(_ context.Context, r client.Request) (client.Result, error) {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			next := b.scripts[r.Key.Text()]
+			if len(next) == 0 {
+				return client.Result{}, client.ErrUnavailable
+			}
+			b.scripts[r.Key.Text()] = next[1:]
+			return next[0], nil
+		}))
+	}
+	return b.scripted
+}
+
+// script adds results for the next allocations of a conversation.
+func (b *batches) script(room any, results ...client.Result) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.scripts[b.room(room)] = append(b.scripts[b.room(room)], results...)
 }
 
 // call is an append that runs in a goroutine of its own. Its body is its ID, unless the test says otherwise.
@@ -119,9 +185,20 @@ type call struct {
 	err      error
 }
 
-// start begins an append whose allocator returns the given numbers in order.
+// start adds numbers to a conversation's script, and begins an append.
 func (b *batches) start(room any, id string, numbers ...int64) *call {
-	return b.startWith(b.log((*script)(&numbers)), room, id, []byte(id))
+	for _, n := range numbers {
+		b.script(room, client.Result{First: n})
+	}
+	return b.startWith(b.shared(), room, id, []byte(id))
+}
+
+// startInTurn is like start inside together, and returns once the call is in the queue.
+func (b *batches) startInTurn(room any, id string, numbers ...int64) *call {
+	before := b.members()
+	c := b.start(room, id, numbers...)
+	b.awaitMembers(before + 1)
+	return c
 }
 
 func (b *batches) startWith(log *msglog.Log, room any, id string, body []byte) *call {
@@ -145,7 +222,7 @@ func (b *batches) startQuiet(n int) (calls []*call) {
 func (b *batches) returns(c *call, want msglog.Receipt) {
 	b.Helper()
 	<-c.done
-	if c.err != nil || c.receipt != want {
+	if (c.err != nil) != want.Conflict || errors.Is(c.err, msglog.ErrConflict) != want.Conflict || c.receipt != want {
 		b.Fatalf("%s in %s: got %+v, %v; want %+v", c.id, c.room, c.receipt, c.err, want)
 	}
 }

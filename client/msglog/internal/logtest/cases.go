@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math"
 	"strings"
 	"testing"
@@ -17,13 +18,15 @@ import (
 // script is an Allocator that returns the given numbers in order, and ignores request IDs.
 type script []int64
 
-func (s *script) Alloc(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
-	if len(*s) == 0 {
-		return client.Result{}, client.ErrUnavailable
-	}
-	n := (*s)[0]
-	*s = (*s)[1:]
-	return client.Result{First: n, Count: 1, Prev: n - 1}, nil
+func (s *script) AllocMany(ctx context.Context, requests []client.Request) ([]client.Result, error) {
+	return allocFunc(func(context.Context, client.Request) (client.Result, error) {
+		if len(*s) == 0 {
+			return client.Result{}, client.ErrUnavailable
+		}
+		n := (*s)[0]
+		*s = (*s)[1:]
+		return client.Result{First: n}, nil
+	}).AllocMany(ctx, requests)
 }
 
 type room struct {
@@ -31,6 +34,9 @@ type room struct {
 	db  *sql.DB
 	cfg msglog.Config
 }
+
+// Name returns the name of the test's conversation. The test's own name can be too long for a key.
+func (r room) Name() string { return fmt.Sprintf("room%x", crc32.ChecksumIEEE([]byte(r.T.Name()))) }
 
 func (r room) log(numbers ...int64) *msglog.Log {
 	r.cfg.Numbers = (*script)(&numbers)
@@ -265,7 +271,7 @@ var cases = map[string]func(room){
 		r.append("a", 1, 1)
 		for body, conflict := range map[string]bool{"a\x00\xff": false, "A\x00\xff": true, "a\x00\xfe": true, "a\x00\xff ": true, "a": true} {
 			got, err := r.log(1).Append(r.Context(), r.Name(), "a", []byte(body))
-			if err != nil || got != (msglog.Receipt{Seq: 1, Duplicate: true, Conflict: conflict}) {
+			if errors.Is(err, msglog.ErrConflict) != conflict || (err != nil) != conflict || got != (msglog.Receipt{Seq: 1, Duplicate: true, Conflict: conflict}) {
 				r.Errorf("body %q: got %+v, %v", body, got, err)
 			}
 		}
@@ -387,6 +393,14 @@ var cases = map[string]func(room){
 		r.cfg.Table = "absent"
 		if _, err := r.log(2).Append(r.Context(), r.Name(), "b", nil); err == nil || !strings.Contains(err.Error(), "absent") {
 			r.Errorf("without a table: got %v", err)
+		}
+		if _, err := msglog.New(r.db, msglog.Config{Dialect: r.cfg.Dialect, Numbers: &script{}}); err == nil || !strings.Contains(err.Error(), "Config.Space") {
+			r.Errorf("without a space: got %v", err)
+		}
+		reader, err := msglog.New(r.db, msglog.Config{Dialect: r.cfg.Dialect})
+		must(r, err)
+		if _, err := reader.NewGateway(r.Context(), nil, nil); err == nil || !strings.Contains(err.Error(), "Config.Space") {
+			r.Errorf("a gateway without a space: got %v", err)
 		}
 		r.cfg.Table = "a; DROP TABLE messages"
 		if _, err := msglog.New(r.db, r.cfg); err == nil {

@@ -21,12 +21,16 @@ type counter struct {
 	failing atomic.Bool
 	// reads counts the statements that select rows of the table.
 	reads atomic.Int64
+	// checks counts the last statement of the table's check.
+	checks atomic.Int64
 	// sharedInserts counts the statements that insert the messages of several calls.
 	sharedInserts atomic.Int64
 	// These gates come before a transaction, the insert of messages, and a commit.
 	begins, inserts, commits gate
 	// losesReply makes the next commit report an error although it has succeeded.
 	losesReply atomic.Bool
+	// cancelledCommits counts the commits whose context has ended, which a driver would cancel.
+	cancelledCommits atomic.Int64
 	// withTenant counts the transactions whose context has the value tenant{}.
 	withTenant atomic.Int64
 }
@@ -51,6 +55,9 @@ func (c countedConn) Prepare(query string) (driver.Stmt, error) {
 	if strings.HasPrefix(query, "SELECT") && strings.Contains(query, "last_seq") {
 		c.counter.reads.Add(1)
 	}
+	if query == "SELECT 1" {
+		c.counter.checks.Add(1)
+	}
 	if strings.HasPrefix(query, "INSERT") && strings.Contains(query, "body") {
 		if strings.Contains(query, "column5") {
 			c.counter.sharedInserts.Add(1)
@@ -74,17 +81,21 @@ func (c countedConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver
 		return nil, err
 	}
 	c.counter.transactions.add(1)
-	return countedTx{tx, c.counter}, nil
+	return countedTx{tx, ctx, c.counter}, nil
 }
 
 type countedTx struct {
 	driver.Tx
+	ctx     context.Context
 	counter *counter
 }
 
 func (tx countedTx) Commit() error {
 	defer tx.counter.transactions.add(-1)
 	tx.counter.commits.pass()
+	if tx.ctx.Err() != nil {
+		tx.counter.cancelledCommits.Add(1)
+	}
 	if err := tx.Tx.Commit(); err != nil || !tx.counter.losesReply.Swap(false) {
 		return err
 	}
@@ -107,6 +118,12 @@ func (g *gauge) add(change int) {
 	defer g.mu.Unlock()
 	g.open += change
 	g.most, g.total = max(g.most, g.open), g.total+max(change, 0)
+}
+
+func (g *gauge) forgetLast() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.total--
 }
 
 func (g *gauge) begun() int {

@@ -23,6 +23,8 @@ func (d Database) fanOutStatements(t *testing.T) {
 	for i := range inboxes {
 		inboxes[i] = fmt.Sprint("inbox", i)
 	}
+	_, err := log.Read(t.Context(), inboxes[0], 0, 1) // This checks the table.
+	must(t, err)
 	const body = "\x00\xffé"
 	send := func(to []string, id string) []msglog.Receipt {
 		receipts, err := log.AppendMany(t.Context(), to, id, []byte(body))
@@ -73,12 +75,14 @@ func (d Database) fanOutStates(t *testing.T) {
 	inboxes := []string{"voided", "sent", "differs", "skipped", "imported", "refused", "nouveau é"}
 	want := []msglog.Receipt{{Seq: 3}, {Seq: 1, Duplicate: true}, {Seq: 1, Duplicate: true, Conflict: true}, {Seq: 1002}, {Seq: 101}, {}, {Seq: 1}}
 	got, err := log.AppendMany(ctx, inboxes, "m", []byte("body"))
-	if !errors.Is(err, client.ErrExhausted) || !slices.Equal(got, want) {
+	if !errors.Is(err, client.ErrExhausted) || errors.Is(err, msglog.ErrConflict) || !slices.Equal(got, want) {
 		t.Fatalf("got %+v, %v; want %+v", got, err, want)
 	}
 	cluster.Heal(key("refused"))
 	got, err = log.AppendMany(ctx, inboxes, "m", []byte("body"))
-	must(t, err)
+	if !errors.Is(err, msglog.ErrConflict) {
+		t.Fatalf("once all other inboxes have the message: got %v", err)
+	}
 	for i, inbox := range inboxes {
 		page, err := log.Before(ctx, inbox, got[i].Seq+1, 1)
 		if err != nil || labels(page) != fmt.Sprint(max(want[i].Seq, 1), ":m") || got[i].Duplicate == (inbox == "refused") {
@@ -93,14 +97,6 @@ type deadKey struct {
 	key client.Key
 	// wait runs in each call that has the key.
 	wait func(ctx context.Context, keys int)
-}
-
-func (a deadKey) Alloc(ctx context.Context, key client.Key, opts ...client.CallOption) (client.Result, error) {
-	if key != a.key {
-		return a.Client.Alloc(ctx, key, opts...)
-	}
-	a.wait(ctx, 1)
-	return client.Result{}, client.ErrUnavailable
 }
 
 func (a deadKey) AllocMany(ctx context.Context, requests []client.Request) ([]client.Result, error) {
@@ -179,7 +175,7 @@ type returningSet struct{ *client.Client }
 
 func (a returningSet) AllocMany(ctx context.Context, requests []client.Request) ([]client.Result, error) {
 	results, err := a.Client.AllocMany(context.WithoutCancel(ctx), requests)
-	if err != nil {
+	if err != nil || len(requests) == 1 {
 		return results, err
 	}
 	results[0] = client.Result{Err: client.ErrUnavailable}

@@ -386,3 +386,42 @@ func (d Database) followMany(t *testing.T) {
 		}
 	}
 }
+
+// A device that keeps up gets ever larger pages.
+func (d Database) busyGateway(t *testing.T) {
+	const messages = 5000
+	g := d.startGateway(t, time.Hour)
+	entries := make([]msglog.Entry, messages)
+	for i := range entries {
+		entries[i] = msglog.Entry{Conversation: g.room("busy"), ID: fmt.Sprint(i)}
+	}
+	_, err := g.writer.AppendBatch(g.ctx, entries)
+	must(t, err)
+	s := g.add("busy", 0)
+	for next := 0; next < messages; {
+		page, err := s.Next(g.ctx)
+		must(t, err)
+		for _, m := range page.Messages {
+			if m.ID != fmt.Sprint(next) {
+				t.Fatalf("got %s, want %d", m.ID, next)
+			}
+			next++
+		}
+	}
+	if n := g.counted.reads.Load(); n > messages/50/2 {
+		t.Errorf("%d messages took %d queries", messages, n)
+	}
+}
+
+func (d Database) backlogWithoutSeqsvr(t *testing.T) {
+	g := d.startGateway(t, time.Hour)
+	g.append("room", "a")
+	g.append("room", "b")
+	key := client.Name("conv", g.room("room"))
+	g.cluster.Fail(key, client.KindUnavailable)
+	s := g.add("room", 1)
+	g.expect(s, "2:b")
+	g.cluster.Heal(key)
+	g.append("room", "c")
+	g.expect(s, "3:c")
+}

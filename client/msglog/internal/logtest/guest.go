@@ -23,6 +23,9 @@ func (d Database) statementTexts(t *testing.T) {
 	defer db.Close()
 	ctx, numbers := t.Context(), newNumbers(t)
 	log := d.newLog(t, db, numbers, time.Millisecond)
+	_, err := log.Read(ctx, "gappy", 0, 1)
+	must(t, err)
+	counted.texts.Clear() // The table's checks run only once.
 	var rooms []string
 	read := map[string]int64{}
 	for n := 1; n <= longest; n++ {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -14,51 +15,38 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
-// These tests check that no member of a batch changes the result of another.
-
-// isolatingTransactions is how many transactions find one bad row among 64: all rows, eight eighths, and eight rows.
-const isolatingTransactions = 17
+// These tests check that no call in a shared delivery changes the result of another.
 
 // beside starts a call in a batch of 64, and checks that the others store their messages.
 func (b *batches) beside(start func() *call) (c *call) {
 	b.Helper()
 	var others []*call
-	b.together(64, func() {
-		// As the first member, it goes alone while most of the others are still being written.
+	b.together(b.shared(), 64, func() {
 		c = start()
-		b.awaitMembers(1)
 		others = b.startQuiet(63)
 	})
 	b.stored(others...)
 	return c
 }
 
-// enclose stores a row directly before and after a conversation. When InnoDB finds a duplicate key, it can also lock
-// the gaps beside it. A neighbor in such a gap is repeated, and the number of transactions would depend on timing.
-func (b *batches) enclose(room string) {
-	b.insertVoid(room[:len(room)-1], 1, 1)
-	b.insertVoid(room+"z", 1, 1)
-}
-
 func (b *batches) duplicate() {
-	b.enclose("old")
 	b.stored(b.start("old", "a", 1))
 	b.returns(b.beside(func() *call { return b.start("old", "a", 1) }), msglog.Receipt{Seq: 1, Duplicate: true})
-	b.tookTransactions(1 + isolatingTransactions)
+	b.tookTransactions(1 + 2)
 }
 
 func (b *batches) conflict() {
-	b.enclose("old")
 	b.stored(b.start("old", "a", 1))
-	c := b.beside(func() *call { return b.startWith(b.log(&script{2}), "old", "a", []byte("other")) })
+	b.script("old", client.Result{First: 2})
+	c := b.beside(func() *call { return b.startWith(b.shared(), "old", "a", []byte("other")) })
 	b.returns(c, msglog.Receipt{Seq: 1, Duplicate: true, Conflict: true})
 	b.hasRows(c.room, "1:a=a 2:void")
-	b.tookTransactions(2 + isolatingTransactions)
+	b.tookTransactions(1 + 2 + 1)
 }
 
 func (b *batches) doubledID() {
 	var others, twins []*call
-	b.together(64, func() { others, twins = b.startQuiet(62), []*call{b.start("twins", "a", 1), b.start("twins", "a", 1)} })
+	b.together(b.shared(), 64, func() { others, twins = b.startQuiet(62), []*call{b.start("twins", "a", 1), b.start("twins", "a", 1)} })
 	b.stored(others...)
 	<-twins[0].done
 	b.returns(twins[0], msglog.Receipt{Seq: 1, Duplicate: twins[0].receipt.Duplicate})
@@ -67,16 +55,16 @@ func (b *batches) doubledID() {
 }
 
 func (b *batches) voidedNumber() {
-	b.enclose("late")
 	b.insertVoid("late", 1, 1)
 	b.returns(b.beside(func() *call { return b.start("late", "a", 1, 2) }), msglog.Receipt{Seq: 2})
-	b.tookTransactions(1 + isolatingTransactions)
+	b.tookTransactions(2)
 }
 
 func (b *batches) lockedRow() {
 	if b.d.Dialect == msglog.SQLite {
 		return // A hung writer holds its only write lock.
 	}
+	b.shared()
 	hung, err := b.d.Open(b).BeginTx(b.ctx, nil)
 	must(b, err)
 	_, err = hung.Exec("INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES ('" + b.room("locked") + "', 1, 1, 0)")
@@ -86,21 +74,27 @@ func (b *batches) lockedRow() {
 	b.stored(c)
 }
 
-func (b *batches) rejectedRow() {
+// censor makes a trigger reject the ID "rude" until the test ends.
+func (b *batches) censor() {
 	statements := map[msglog.Dialect][]string{
 		msglog.PostgreSQL: {
 			"CREATE FUNCTION censor() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'censored'; END $$",
 			"CREATE TRIGGER censor BEFORE INSERT ON messages FOR EACH ROW WHEN (NEW.message_id = 'rude') EXECUTE FUNCTION censor()",
+			"DROP FUNCTION censor CASCADE",
 		},
 		msglog.MySQL: {"CREATE TRIGGER censor BEFORE INSERT ON messages FOR EACH ROW " +
-			"IF NEW.message_id = 'rude' THEN SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'censored'; END IF"},
-		msglog.SQLite: {"CREATE TRIGGER censor BEFORE INSERT ON messages WHEN NEW.message_id = 'rude' BEGIN SELECT RAISE(FAIL, 'censored'); END"},
+			"IF NEW.message_id = 'rude' THEN SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'censored'; END IF", "DROP TRIGGER censor"},
+		msglog.SQLite: {
+			"CREATE TRIGGER censor BEFORE INSERT ON messages WHEN NEW.message_id = 'rude' BEGIN SELECT RAISE(FAIL, 'censored'); END", "DROP TRIGGER censor",
+		},
 	}[b.d.Dialect]
-	db := b.d.Open(b)
-	for _, statement := range statements {
-		_, err := db.Exec(statement)
-		must(b, err)
-	}
+	db, last := b.d.Open(b), len(statements)-1
+	exec(b, db, statements[:last]...)
+	b.Cleanup(func() { exec(b, db, statements[last]) })
+}
+
+func (b *batches) rejectedRow() {
+	b.censor()
 	c := b.beside(func() *call { return b.start("rejected", "rude", 1) })
 	if <-c.done; c.err == nil || !strings.Contains(c.err.Error(), "censored") {
 		b.Errorf("got %+v, %v", c.receipt, c.err)
@@ -108,22 +102,82 @@ func (b *batches) rejectedRow() {
 	b.hasRows(c.room, "1:void")
 }
 
-// The grace period is so short that any failed transaction uses a quarter of it. Each member then goes alone.
-func (b *batches) slowSearch() {
-	b.grace = 4 * time.Nanosecond
-	b.insertVoid("late", 1, 1)
-	release := b.hold(&b.counted.inserts, math.MaxInt)
-	var others []*call
-	var late *call
-	b.together(16, func() { others, late = b.startQuiet(15), b.start("late", "a", 1, 2) })
-	// On a busy machine, the calls may be in several batches.
-	testenv.Eventually(b, Timeout, "an insert is held", func() bool { return b.counted.inserts.holding() > 0 })
-	batches := b.goroutines("(*writeBatch).run+")
-	release()
-	b.stored(others...)
-	b.returns(late, msglog.Receipt{Seq: 2})
-	if n := b.counted.sharedInserts.Load(); n > int64(batches) {
-		b.Errorf("%d batches made %d shared inserts, so one was split", batches, n)
+// The key's owner has failed, so its allocations last until their context ends.
+func (b *batches) slowKey() {
+	b.grace = time.Second
+	numbers := newNumbers(b.T)
+	log := b.log(deadKey{numbers, client.In("conv", b.room("slow")), func(ctx context.Context, _ int) { <-ctx.Done() }})
+	slow := make(chan []msglog.Receipt)
+	ctx, cancel := context.WithCancel(b.ctx)
+	go func() {
+		receipts, _ := log.AppendMany(ctx, []string{b.room("slow"), b.room("companion")}, "a", nil)
+		slow <- receipts
+	}()
+	b.hasRows(b.room("companion"), "1:a=")
+	b.stored(b.startWith(log, "other", "a", nil))
+	cancel()
+	if receipts := <-slow; receipts[0].Seq != 0 {
+		b.Errorf("the slow key got %+v", receipts[0])
+	}
+}
+
+// entries returns n messages for a conversation.
+func (b *batches) entries(room any, prefix string, n int) (entries []msglog.Entry) {
+	for i := range n {
+		entries = append(entries, msglog.Entry{Conversation: b.room(room), ID: fmt.Sprint(prefix, i)})
+	}
+	return entries
+}
+
+// Each of two transactions has the lower range of one conversation, and the higher range of the other.
+func (b *batches) crossedRanges() {
+	logs := []*msglog.Log{b.log(&script{1, 41}), b.log(&script{41, 1})}
+	var running sync.WaitGroup
+	for i, log := range logs {
+		running.Go(func() {
+			prefix := fmt.Sprint(i, "/")
+			if _, err := log.AppendBatch(b.ctx, append(b.entries("x", prefix, 40), b.entries("y", prefix, 40)...)); err != nil {
+				b.Error(err)
+			}
+		})
+	}
+	running.Wait()
+	for _, room := range []string{"x", "y"} {
+		if page, err := logs[0].Read(b.ctx, b.room(room), 0, 100); err != nil || len(page.Messages) != 80 || page.Cursor != 80 {
+			b.Errorf("%s has %d messages up to %d: %v", room, len(page.Messages), page.Cursor, err)
+		}
+	}
+}
+
+// A writer must neither pass nor void the 40 absent numbers below its own.
+func (b *batches) rangeBelow() {
+	lower := b.log(&script{1})
+	higher := b.start("busy", "later", 41)
+	testenv.Eventually(b, Timeout, "the writer has tried twice", func() bool { return b.counted.transactions.begun() >= 2 })
+	b.hasRows(higher.room, "")
+	receipts, err := lower.AppendBatch(b.ctx, b.entries("busy", "m", 40))
+	if err != nil || receipts[39].Seq != 40 {
+		b.Fatalf("got %+v, %v", receipts, err)
+	}
+	b.returns(higher, msglog.Receipt{Seq: 41})
+}
+
+// All transactions must lock their rows in the same order.
+func (b *batches) lockOrder() {
+	if b.d.Dialect != msglog.PostgreSQL {
+		return
+	}
+	exec(b, b.db, "CREATE SEQUENCE insertions", "ALTER TABLE messages ADD insertion BIGINT DEFAULT nextval('insertions')")
+	defer exec(b, b.db, "ALTER TABLE messages DROP insertion", "DROP SEQUENCE insertions")
+	var calls []*call
+	b.together(b.shared(), 3, func() {
+		calls = []*call{b.startInTurn("c", "3", 1), b.startInTurn("a", "1", 1), b.startInTurn("b", "2", 1)}
+	})
+	b.stored(calls...)
+	var order string
+	must(b, b.db.QueryRow("SELECT string_agg(message_id, '' ORDER BY insertion) FROM messages WHERE conversation LIKE '"+b.room("%'")).Scan(&order))
+	if order != "123" {
+		b.Errorf("the rows were inserted in the order %s", order)
 	}
 }
 
@@ -131,15 +185,15 @@ func (b *batches) slowSearch() {
 func (b *batches) refusedConversation() {
 	b.insertVoid("gap", 1, 999)
 	var others, late []*call
-	b.together(64, func() {
-		others, late = b.startQuiet(62), []*call{b.start("gap", "a", 500, 1000), b.start("gap", "b", 501, 1001)}
+	b.together(b.shared(), 64, func() {
+		late = []*call{b.startInTurn("gap", "a", 500), b.startInTurn("gap", "b", 501, 1000, 1001)}
+		others = b.startQuiet(62)
 	})
 	b.stored(others...)
 	b.returns(late[0], msglog.Receipt{Seq: 1000})
 	b.returns(late[1], msglog.Receipt{Seq: 1001})
 	b.hasRows(late[0].room, "1:void 1000:a=a 1001:b=b")
-	// The batch is repeated once. Number 501 is refused alone, and both calls store their new numbers.
-	b.tookTransactions(2 + 1 + 2)
+	b.tookTransactions(2)
 	if n := b.counted.sharedInserts.Load(); n != 2 {
 		b.Errorf("the other calls' rows were inserted %d times, want 2", n)
 	}
@@ -155,17 +209,11 @@ func (b *batches) voidBelowTheFloor() {
 
 // One batch has two long gaps of one conversation, and a number that must wait for its gap.
 func (b *batches) longGaps() {
-	afterLoss := func(seq int64) *msglog.Log {
-		return b.log(allocFunc(func(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
-			return client.Result{First: seq, Count: 1, Discontinuity: &client.Hole{}}, nil
-		}))
-	}
+	afterLoss := &client.Hole{}
+	b.script("lost", client.Result{First: 1000, Discontinuity: afterLoss}, client.Result{First: 1001}, client.Result{First: 5000, Discontinuity: afterLoss})
 	var calls []*call
-	b.together(4, func() {
-		calls = []*call{
-			b.startWith(afterLoss(1000), "lost", "a", nil), b.start("lost", "b", 1001), b.startWith(afterLoss(5000), "lost", "c", nil),
-			b.start("backlog", "b", 33),
-		}
+	b.together(b.shared(), 4, func() {
+		calls = []*call{b.startInTurn("lost", "a"), b.startInTurn("lost", "b"), b.startInTurn("lost", "c"), b.startInTurn("backlog", "b", 33)}
 	})
 	for i, seq := range []int64{1000, 1001, 5000} {
 		b.returns(calls[i], msglog.Receipt{Seq: seq})
@@ -187,20 +235,18 @@ func (b *batches) abandon(c *call) {
 	clear(c.body)
 }
 
-// The cancelled call is the one that has started the batch.
+// A call that leaves the queue has taken no number.
 func (b *batches) cancelledEarly() {
-	release := b.hold(&b.counted.begins, 1)
-	first := b.start("cancelled", "a", 1)
-	b.awaitHeld(&b.counted.begins, 1)
-	others := b.startQuiet(7)
-	b.awaitMembers(8)
-	b.abandon(first)
-	if b.d.Dialect != msglog.SQLite { // There the open batch holds the only write lock.
-		b.hasRows(first.room, "1:void")
-	}
-	release()
+	var first *call
+	var others []*call
+	b.together(b.shared(), 7, func() {
+		first = b.startInTurn("cancelled", "a", 1)
+		others = b.startQuiet(7)
+		b.abandon(first)
+	})
 	b.stored(others...)
-	b.hasRows(first.room, "1:void")
+	b.hasRows(first.room, "")
+	b.stored(b.start("cancelled", "b"))
 }
 
 func (b *batches) cancelledBeforeInsert() { b.cancelledAt(&b.counted.inserts) }
@@ -208,10 +254,11 @@ func (b *batches) cancelledBeforeCommit() { b.cancelledAt(&b.counted.commits) }
 
 // The batch goes on with the cancelled call's row, and the call's void does not get in its way.
 func (b *batches) cancelledAt(stage *gate) {
+	b.shared()
 	release := b.hold(stage, 1)
 	var others []*call
 	var cancelled *call
-	b.together(8, func() { cancelled, others = b.start("cancelled", "a", 1), b.startQuiet(7) })
+	b.together(b.shared(), 8, func() { cancelled, others = b.start("cancelled", "a", 1), b.startQuiet(7) })
 	b.awaitHeld(stage, 1)
 	b.abandon(cancelled)
 	notify.Pause(b.ctx, 100*time.Millisecond)
@@ -226,7 +273,7 @@ func (b *batches) cancelledBeforeRepeat() {
 	release := b.hold(&b.counted.inserts, 1)
 	var others []*call
 	var cancelled, refused *call
-	b.together(8, func() {
+	b.together(b.shared(), 8, func() {
 		cancelled, refused, others = b.start("cancelled", "a", 1), b.start("gap", "a", 5, 10), b.startQuiet(6)
 	})
 	b.awaitHeld(&b.counted.inserts, 1)
@@ -238,39 +285,31 @@ func (b *batches) cancelledBeforeRepeat() {
 }
 
 func (b *batches) allCancelled() {
-	for _, stage := range []*gate{&b.counted.begins, &b.counted.inserts} {
+	b.shared()
+	for stage, want := range map[*gate]string{&b.counted.begins: "1:void", &b.counted.inserts: "1:void", &b.counted.commits: "1:ID=ID"} {
 		b.prefix += "x"
 		var calls []*call
-		var release func()
-		if stage == &b.counted.begins {
-			release, calls = b.hold(stage, 1), b.startQuiet(4)
-			b.awaitMembers(4)
-		} else {
-			release = b.hold(stage, 1)
-			b.together(4, func() { calls = b.startQuiet(4) })
-		}
+		release := b.hold(stage, 1)
+		b.together(b.shared(), 4, func() { calls = b.startQuiet(4) })
 		b.awaitHeld(stage, 1)
 		for _, c := range calls {
 			b.abandon(c)
 		}
+		notify.Pause(b.ctx, 100*time.Millisecond)
 		release()
 		for _, c := range calls {
-			b.hasRows(c.room, "1:void")
+			b.hasRows(c.room, strings.ReplaceAll(want, "ID", c.id))
 		}
 	}
 }
 
-// A batch loses its only member while it waits for the only connection. The next call must not join it.
+// A call is cancelled while it waits for the only connection. The next call must not fail with it.
 func (b *batches) cancelledWhileWaiting() {
 	b.db.SetMaxOpenConns(1)
-	log := b.log(newNumbers(b.T))
-	b.stored(b.startWith(log, "first", "a", nil)) // This checks the table, which needs the connection.
 	hung, release := b.hangBatches(1)
-	cancelled := b.startWith(log, "cancelled", "a", nil)
-	b.awaitMembers(2)
+	cancelled := b.startInTurn("cancelled", "a", 1)
 	b.abandon(cancelled)
-	next := b.startWith(log, "next", "a", nil)
-	b.awaitMembers(2)
+	next := b.startInTurn("next", "a", 1)
 	release()
 	b.stored(hung[0], next)
 }
@@ -278,6 +317,7 @@ func (b *batches) cancelledWhileWaiting() {
 // hangBatches starts n batches of one row each, which stop before their commits.
 func (b *batches) hangBatches(n int) (calls []*call, release func()) {
 	b.grace = time.Second
+	b.shared()
 	release = b.hold(&b.counted.commits, n)
 	for i := range n {
 		calls = append(calls, b.start(fmt.Sprint("hung", i), "a", 1))
@@ -301,11 +341,88 @@ func (b *batches) besideHungBeginning() {
 		return // A hung writer holds its only write lock.
 	}
 	b.grace = time.Second
+	b.shared()
 	release := b.hold(&b.counted.begins, 1)
 	first := b.start("first", "a", 1)
 	b.awaitHeld(&b.counted.begins, 1)
 	b.stored(append(b.startQuiet(8), first)...)
 	release()
+}
+
+// Two deliveries hang at their beginnings, and so do their rivals. They must give up their turns.
+func (b *batches) oneRival() {
+	if b.d.Dialect == msglog.SQLite {
+		return // It has one write transaction at a time.
+	}
+	b.grace = time.Second
+	b.shared()
+	release := b.hold(&b.counted.begins, math.MaxInt)
+	var hung []*call
+	for i := range 2 {
+		hung = append(hung, b.start(fmt.Sprint("hung", i), "a", 1))
+		b.awaitHeld(&b.counted.begins, 2*(i+1))
+	}
+	notify.Pause(b.ctx, 600*time.Millisecond)
+	if n := b.db.Stats().InUse; n != 4 {
+		b.Errorf("two appends use %d connections", n)
+	}
+	b.counted.begins.hold(0)
+	b.stored(b.start("other", "a", 1))
+	release()
+	b.stored(hung...)
+}
+
+func (b *batches) slowCommit() {
+	hung, release := b.hangBatches(1)
+	before := b.counted.transactions.begun()
+	notify.Pause(b.ctx, 500*time.Millisecond)
+	release()
+	b.stored(hung...)
+	b.tookTransactions(before)
+}
+
+// A commit falls silent with more rows of one conversation than a writer may pass.
+func (b *batches) silentCommit() {
+	if b.d.Dialect != msglog.PostgreSQL {
+		return // Only there can the Log make the server end the transaction.
+	}
+	b.grace = time.Second
+	log := b.log(newNumbers(b.T))
+	release := b.hold(&b.counted.commits, 1)
+	done := make(chan error)
+	go func() {
+		_, err := log.AppendBatch(b.ctx, b.entries("busy", "m", 40))
+		done <- err
+	}()
+	b.awaitHeld(&b.counted.commits, 1)
+	b.returns(b.startWith(log, "busy", "later", nil), msglog.Receipt{Seq: 41})
+	release()
+	must(b, <-done)
+	if page, err := log.Read(b.ctx, b.room("busy"), 0, 100); err != nil || len(page.Messages) != 41 {
+		b.Errorf("got %d messages, %v", len(page.Messages), err)
+	}
+}
+
+// While a conversation's delivery waits, its later calls stay in the queue.
+func (b *batches) blockedRoom() {
+	if b.d.Dialect == msglog.SQLite {
+		return // A hung writer holds its only write lock.
+	}
+	b.grace = 10 * time.Second
+	b.shared()
+	release := b.hold(&b.counted.commits, 2)
+	var calls []*call
+	for i := range 2 {
+		calls = append(calls, b.start("busy", fmt.Sprint(i), int64(i+1)))
+		b.awaitHeld(&b.counted.commits, i+1)
+	}
+	calls = append(calls, b.startInTurn("busy", "2", 3))
+	b.stored(b.start("other", "a", 1))
+	b.hasRows(b.room("busy"), "")
+	release()
+	for i, c := range calls {
+		b.returns(c, msglog.Receipt{Seq: int64(i + 1)})
+	}
 }
 
 // The connection that seemed to hang becomes ready while the other one is writing the rows.
@@ -314,29 +431,31 @@ func (b *batches) slowBeginning() {
 		return // It has one write transaction at a time.
 	}
 	b.grace = time.Second
+	b.shared()
 	begin, commit := b.hold(&b.counted.begins, 1), b.hold(&b.counted.commits, 1)
 	c := b.start("slow", "a", 1)
 	b.awaitHeld(&b.counted.commits, 1)
 	begin()
-	testenv.Eventually(b, Timeout, "the slow run has ended", func() bool { return b.goroutines("(*writeBatch).run+") == 1 })
+	testenv.Eventually(b, Timeout, "the slow connection has given up", func() bool { return b.goroutines("(*Log).begin.func") == 0 })
 	commit()
 	b.stored(c)
 }
 
-// The hung calls have had all admission slots.
-func (b *batches) besideFullHungBatch() {
+// Every connection of the pool hangs at its commit for good.
+func (b *batches) silentPool() {
 	if b.d.Dialect == msglog.SQLite {
-		return // A hung writer holds its only write lock.
+		return // It has no server.
 	}
-	b.grace = time.Second
-	admitted := 8 * b.limitPool()
-	release := b.hold(&b.counted.commits, 1)
-	var hung []*call
-	b.together(admitted, func() { hung = b.startQuiet(admitted) })
-	b.awaitHeld(&b.counted.commits, 1)
-	b.stored(b.start("other", "a", 1))
+	b.db.SetMaxOpenConns(2)
+	hung, release := b.hangBatches(2)
+	b.returns(b.start("hung0", "b", 2), msglog.Receipt{Seq: 2})
 	release()
-	b.stored(hung...)
+	for _, c := range hung {
+		b.returns(c, msglog.Receipt{Seq: 1})
+	}
+	if limit := b.db.Stats().MaxOpenConnections; limit != 2 {
+		b.Errorf("the pool's limit is %d afterwards", limit)
+	}
 }
 
 // The pool has no limit of its own, and the calls were admitted to share.
@@ -345,10 +464,9 @@ func (b *batches) replaysAreLimited() {
 		return // It has one write transaction at a time.
 	}
 	const appendsMax = 64
-	log := b.log(allocFunc(func(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
+	log := b.log(allocFunc(func(context.Context, client.Request) (client.Result, error) {
 		return client.Result{First: 1, Count: 1, Replayed: true}, nil
 	}))
-	b.stored(b.startWith(log, "first", "a", nil)) // This checks the table.
 	release := b.hold(&b.counted.begins, math.MaxInt)
 	var calls []*call
 	for i := range appendsMax + 10 {
@@ -369,21 +487,28 @@ func (b *batches) hungBatchesAreLimited() {
 		return // A hung writer holds its only write lock.
 	}
 	const appendsMax = 64
-	hung, release := b.hangBatches(appendsMax)
-	waiting := b.startQuiet(4)
-	b.awaitMembers(appendsMax + 4)
+	b.d.Share = false // Each call then has a transaction, and a long grace period lets none count as silent.
+	b.shared()
+	release := b.hold(&b.counted.commits, math.MaxInt)
+	hung := b.startQuiet(appendsMax)
+	b.awaitHeld(&b.counted.commits, appendsMax)
+	for _, c := range hung {
+		b.abandon(c)
+	}
+	waiting := b.start("waiting", "a", 1)
 	notify.Pause(b.ctx, 300*time.Millisecond)
 	if n := b.counted.transactions.peak(); n > appendsMax {
 		b.Errorf("%d transactions at once", n)
 	}
 	release()
-	b.stored(append(hung, waiting...)...)
+	b.stored(waiting)
 }
 
 func (b *batches) lostReply() {
+	b.shared()
 	b.counted.losesReply.Store(true)
 	var calls []*call
-	b.together(16, func() { calls = b.startQuiet(16) })
+	b.together(b.shared(), 16, func() { calls = b.startQuiet(16) })
 	for _, c := range calls {
 		b.returns(c, msglog.Receipt{Seq: 1, Duplicate: true})
 		b.hasRows(c.room, fmt.Sprintf("1:%s=%[1]s", c.id))

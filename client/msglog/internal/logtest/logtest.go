@@ -4,6 +4,7 @@ package logtest
 
 import (
 	"database/sql"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -36,7 +37,7 @@ func (d Database) Open(t testing.TB) *sql.DB {
 
 // newLog returns a Log on the table that Run has created.
 func (d Database) newLog(t testing.TB, db *sql.DB, numbers msglog.Allocator, grace time.Duration) *msglog.Log {
-	log, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: numbers, Grace: grace, ShareTransactions: d.Share})
+	log, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: numbers, Space: "conv", Grace: grace, ShareTransactions: d.Share})
 	must(t, err)
 	return log
 }
@@ -63,6 +64,9 @@ func Run(t *testing.T, d Database) {
 	t.Run("a huge fan-out hangs within the grace period", func(t *testing.T) { d.hugeHungFanOut(t, time.Hour) })
 	t.Run("a huge fan-out hangs beyond the grace period", func(t *testing.T) { d.hugeHungFanOut(t, time.Second) })
 	t.Run("a gateway voids the numbers of many dead writers", d.manyDeadWriters)
+	t.Run("a gateway keeps up with a busy room", d.busyGateway)
+	t.Run("a gateway gives the backlog while seqsvr is down", d.backlogWithoutSeqsvr)
+	t.Run("a first burst makes one check", d.firstBurst)
 	d.runCases(t, db)
 
 	d.Share = true
@@ -72,6 +76,8 @@ func Run(t *testing.T, d Database) {
 		d.runBatches(t)
 	})
 	t.Run("added columns", d.addedColumns)
+	t.Run("own columns", d.OwnColumns)
+	t.Run("unsafe tables", d.unsafeTables)
 }
 
 // runWrites runs the tests of appends that apply with and without shared transactions.
@@ -87,12 +93,16 @@ func (d Database) runWrites(t *testing.T) {
 	t.Run("fan-out gives a busy client the caller's time", d.fanOutOnABusyClient)
 	t.Run("the connection keeps its lock wait", d.lockWaitIsRestored)
 	t.Run("only shared statements lack the caller's values", d.callersValues)
+	t.Run("overlapping consumers keep their order", d.overlappingConsumers)
+	t.Run("a batch beside a slow key and a rejected row", d.independentRuns)
 }
 
 func (d Database) runCases(t *testing.T, db *sql.DB) {
-	for name, test := range cases {
+	all := maps.Clone(cases)
+	maps.Copy(all, orderCases)
+	for name, test := range all {
 		t.Run(name, func(t *testing.T) {
-			test(room{t, db, msglog.Config{Dialect: d.Dialect, Grace: 20 * time.Millisecond, ShareTransactions: d.Share}})
+			test(room{t, db, msglog.Config{Dialect: d.Dialect, Space: "conv", Grace: 20 * time.Millisecond, ShareTransactions: d.Share}})
 		})
 	}
 }

@@ -31,7 +31,14 @@ func (d Database) runBatches(t *testing.T) {
 		"a voided number harms no other":             (*batches).voidedNumber,
 		"a locked row harms no other":                (*batches).lockedRow,
 		"a trigger's rejection harms no other":       (*batches).rejectedRow,
-		"a slow search ends":                         (*batches).slowSearch,
+		"a slow key delays no other for long":        (*batches).slowKey,
+		"two busy rooms do not block each other":     (*batches).crossedRanges,
+		"a writer waits for the range below":         (*batches).rangeBelow,
+		"rows are inserted in one order":             (*batches).lockOrder,
+		"a slow commit starts no other transaction":  (*batches).slowCommit,
+		"a hung beginning costs one more connection": (*batches).oneRival,
+		"a silent commit stops no room":              (*batches).silentCommit,
+		"a blocked room takes no more numbers":       (*batches).blockedRoom,
 		"no part of a refused conversation is kept":  (*batches).refusedConversation,
 		"a void below the floor admits no number":    (*batches).voidBelowTheFloor,
 		"long gaps are fenced":                       (*batches).longGaps,
@@ -43,7 +50,7 @@ func (d Database) runBatches(t *testing.T) {
 		"all calls are cancelled":                    (*batches).allCancelled,
 		"appends continue beside hung batches":       (*batches).besideHungBatches,
 		"appends continue beside a hung beginning":   (*batches).besideHungBeginning,
-		"appends continue beside a full hung batch":  (*batches).besideFullHungBatch,
+		"silent connections are replaced":            (*batches).silentPool,
 		"replayed calls take a limited number":       (*batches).replaysAreLimited,
 		"a slow beginning writes nothing twice":      (*batches).slowBeginning,
 		"hung batches take a limited number":         (*batches).hungBatchesAreLimited,
@@ -55,19 +62,14 @@ func (d Database) runBatches(t *testing.T) {
 }
 
 func (b *batches) fewTransactions() {
-	appends, want := 200, 2 // A batch has up to 128 rows.
-	if b.d.Dialect == msglog.SQLite {
-		appends, want = 64, 1 // No more are admitted at once.
-	}
-	// The calls use one log that has checked its table. Otherwise each would connect for a check of its own,
-	// and together they could exceed the server's limit of connections.
-	log := b.log(allocFunc(func(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
+	const appends, want = 200, 2 // A delivery has up to 128 rows.
+	log := b.log(allocFunc(func(context.Context, client.Request) (client.Result, error) {
 		return client.Result{First: 1, Count: 1}, nil
 	}))
 	b.stored(b.startWith(log, "first", "a", nil))
 	before := b.counted.transactions.begun()
 	var calls []*call
-	b.together(appends, func() {
+	b.together(log, appends, func() {
 		for i := range appends {
 			id := fmt.Sprint("m", i)
 			calls = append(calls, b.startWith(log, i, id, []byte(id)))
@@ -83,7 +85,7 @@ func (b *batches) fewTexts() {
 	const largest = 20
 	for size := 1; size <= largest; size++ {
 		var calls []*call
-		b.together(size, func() {
+		b.together(b.shared(), size, func() {
 			for i := range size {
 				calls = append(calls, b.start(fmt.Sprint(size, "/", i), "a", 1))
 			}
@@ -97,18 +99,16 @@ func (b *batches) fewTexts() {
 	for range b.counted.texts.Range {
 		texts++
 	}
-	// The padded lists have 6 lengths here, in 2 statements. Three more statements set the lock wait or check the table.
+	// The padded lists have 6 lengths here, in 2 statements. Three more statements set the lock wait.
 	if texts > 15 {
 		b.Errorf("batches of %d sizes took %d statement texts", largest, texts)
 	}
 }
 
 func (b *batches) backlog() {
-	const appends = 400
-	b.grace = time.Second // A batch that waits for a connection must not give its admission slots away.
-	admitted := 8 * b.limitPool()
+	const appends, admitted = 400, 2 * 128 // Two deliveries work at once.
 	var allocated atomic.Int64
-	log := b.log(allocFunc(func(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
+	log := b.log(allocFunc(func(context.Context, client.Request) (client.Result, error) {
 		allocated.Add(1)
 		return client.Result{First: 1, Count: 1}, nil
 	}))
@@ -117,24 +117,23 @@ func (b *batches) backlog() {
 	for i := range appends {
 		calls = append(calls, b.startWith(log, i, "a", nil))
 	}
-	b.awaitMembers(admitted)
+	b.awaitMembers(appends)
 	notify.Pause(b.ctx, 500*time.Millisecond)
-	// A process that is descheduled admits a few more.
-	if n := allocated.Load(); n >= appends/2 {
-		b.Errorf("%d appends have a number and wait for the database, want about %d", n, admitted)
+	if n := allocated.Load(); n > admitted {
+		b.Errorf("%d appends have a number and wait for the database, want at most %d", n, admitted)
 	}
 	release()
 	b.stored(calls...)
 }
 
-// Two pools, as in two processes, keep at most one pool's worth of numbers under way in a conversation.
+// Two pools, as in two processes, write long ranges to one conversation.
 func (b *batches) busyRoom() {
 	const appends = 600
 	numbers := newNumbers(b.T)
-	perRoom := b.limitPool() / 2
+	b.limitPool()
 	logs := []*msglog.Log{b.log(numbers), b.d.newLog(b, b.d.openPool(b.T), numbers, b.grace)}
 	var calls []*call
-	b.together(perRoom, func() {
+	b.together(logs[0], appends/2, func() {
 		for i := range appends / 2 {
 			calls = append(calls, b.startWith(logs[0], "busy", fmt.Sprint(i), nil))
 		}
@@ -157,81 +156,58 @@ func (b *batches) busyRoom() {
 			b.Errorf("number %d has %s, but was acknowledged to %s", m.Seq, m.ID, ids[m.Seq])
 		}
 	}
+	if b.d.Dialect == msglog.PostgreSQL {
+		var transactions int
+		must(b, b.db.QueryRow("SELECT count(DISTINCT xmin::text) FROM messages WHERE conversation = '"+b.room("busy")+"' AND CAST(message_id AS INT) < 300").Scan(&transactions))
+		if transactions > 10 {
+			b.Errorf("300 waiting appends to one conversation took %d transactions", transactions)
+		}
+	}
 }
 
-// Fan-outs share transactions, but take the ordinary admission slots.
 func (b *batches) smallFanOuts() {
 	const fanOuts = 60
-	admitted := b.limitPool()
 	log := b.log(newNumbers(b.T))
 	var running sync.WaitGroup
-	release := b.hold(&b.counted.begins, math.MaxInt)
-	for i := range fanOuts {
-		running.Go(func() {
-			id := fmt.Sprint("m", i)
-			receipts, err := log.AppendMany(b.ctx, []string{b.room(i), b.room(-1 - i)}, id, []byte(id))
-			if err != nil || !slices.Equal(receipts, []msglog.Receipt{{Seq: 1}, {Seq: 1}}) {
-				b.Errorf("%s: got %+v, %v", id, receipts, err)
-			}
-		})
-	}
-	b.awaitMembers(admitted)
-	notify.Pause(b.ctx, 300*time.Millisecond)
-	if n := b.members(); n == fanOuts {
-		b.Errorf("all %d fan-outs have numbers and wait for the database", n)
-	}
-	release()
+	b.together(log, fanOuts, func() {
+		for i := range fanOuts {
+			running.Go(func() {
+				id := fmt.Sprint("m", i)
+				receipts, err := log.AppendMany(b.ctx, []string{b.room(i), b.room(-1 - i)}, id, []byte(id))
+				if err != nil || !slices.Equal(receipts, []msglog.Receipt{{Seq: 1}, {Seq: 1}}) {
+					b.Errorf("%s: got %+v, %v", id, receipts, err)
+				}
+			})
+		}
+	})
 	running.Wait()
 	for i := range fanOuts {
 		for _, room := range []int{i, -1 - i} {
 			b.hasRows(b.room(room), fmt.Sprintf("1:m%d=m%[1]d", i))
 		}
 	}
-	b.tookTransactions(fanOuts - admitted + 1)
+	b.tookTransactions(1)
 }
 
-// While a batch is open, these calls pass it.
+// While both turns of the queue are taken, these calls pass it.
 func (b *batches) otherWritesGoAlone() {
-	if b.d.Dialect == msglog.SQLite {
-		return // The open batch holds its only write lock.
-	}
-	numbers := newNumbers(b.T)
-	log := b.log(numbers)
-	_, err := numbers.Alloc(b.ctx, client.Name("conv", b.room("repeat")), client.WithRequestIDText("a"))
-	must(b, err)
-	// This call's first number is taken, and it gets the second once the batch is open.
-	b.insertVoid("retry", 1, 1)
-	var allocations gate
-	var last atomic.Int64
-	resume := b.hold(&allocations, 1)
-	retry := b.startWith(b.log(allocFunc(func(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
-		if last.Add(1) > 1 {
-			allocations.pass()
+	log := b.log(newNumbers(b.T))
+	b.together(log, 0, func() {
+		b.stored(b.startWith(log, "large", "a", bytes.Repeat([]byte("x"), 8<<10+1)))
+		_, err := log.AppendWith(b.ctx, b.room("callback"), "a", nil, func(*sql.Tx, int64) error { return nil })
+		must(b, err)
+		var inboxes []string
+		for i := range 9 {
+			inboxes = append(inboxes, b.room(i))
 		}
-		return client.Result{First: last.Load(), Count: 1}, nil
-	})), "retry", "a", nil)
-	b.awaitHeld(&allocations, 1)
-	release := b.hold(&b.counted.begins, 1)
-	waiting := b.start("waiting", "a", 1)
-	b.awaitHeld(&b.counted.begins, 1)
-
-	resume()
-	b.returns(retry, msglog.Receipt{Seq: 2})
-	b.stored(b.startWith(log, "repeat", "a", nil), b.startWith(log, "large", "a", bytes.Repeat([]byte("x"), 8<<10+1)))
-	_, err = log.AppendWith(b.ctx, b.room("callback"), "a", nil, func(*sql.Tx, int64) error { return nil })
-	must(b, err)
-	var inboxes []string
-	for i := range 9 {
-		inboxes = append(inboxes, b.room(i))
-	}
-	_, err = log.AppendMany(b.ctx, inboxes, "a", nil)
-	must(b, err)
-	release()
-	b.stored(waiting)
+		_, err = log.AppendMany(b.ctx, inboxes, "a", nil)
+		must(b, err)
+	})
 }
 
 func (d Database) callersValues(t *testing.T) {
 	b := d.startBatches(t)
+	b.shared()
 	b.ctx = context.WithValue(b.ctx, tenant{}, "a tenant")
 	b.stored(b.start("room", "a", 1))
 	if has := b.counted.withTenant.Load() > 0; has == d.Share {
@@ -256,15 +232,16 @@ func (d Database) SharedBodies(t *testing.T) {
 			alone = append(alone, b.startWith(log, fmt.Sprint("alone", i), fmt.Sprint(special, i), body))
 			b.returns(alone[i], msglog.Receipt{Seq: 1})
 		}
-		only, err := b.db.Conn(b.ctx)
-		must(t, err)
-		for i, body := range batch {
-			shared = append(shared, b.startWith(log, fmt.Sprint("shared", i), fmt.Sprint(special, i), body))
+		start := func() {
+			for i, body := range batch {
+				shared = append(shared, b.startWith(log, fmt.Sprint("shared", i), fmt.Sprint(special, i), body))
+			}
 		}
 		if len(batch) > 1 {
-			b.awaitMembers(len(batch))
+			b.together(log, len(batch), start)
+		} else {
+			start()
 		}
-		must(t, only.Close())
 		for i, c := range shared {
 			b.stored(c)
 			var nulls [2]bool

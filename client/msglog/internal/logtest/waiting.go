@@ -136,11 +136,11 @@ func (d Database) backlog(t *testing.T) {
 	defer cancel()
 	numbers := newNumbers(t)
 	var ahead atomic.Int64
-	counting := allocFunc(func(ctx context.Context, key client.Key, opts ...client.CallOption) (client.Result, error) {
+	counting := allocFunc(func(ctx context.Context, r client.Request) (client.Result, error) {
 		if ahead.Add(1) == 2*pool+1 {
 			t.Errorf("more than %d appends have a number and wait for the database", 2*pool)
 		}
-		return numbers.Alloc(ctx, key, opts...)
+		return pass(ctx, numbers, r)
 	})
 	logs := []*msglog.Log{d.newLog(t, d.openPool(t), counting, 0), d.newLog(t, d.openPool(t), counting, 0)}
 	var running sync.WaitGroup
@@ -168,7 +168,7 @@ func (d Database) backlog(t *testing.T) {
 func (d Database) wideBacklog(t *testing.T) {
 	const conversations = 200
 	var ahead atomic.Int64
-	log := d.newLog(t, d.openPool(t), allocFunc(func(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
+	log := d.newLog(t, d.openPool(t), allocFunc(func(context.Context, client.Request) (client.Result, error) {
 		// The limit is the pool's size, but a process that is descheduled admits a few more.
 		if ahead.Add(1) == conversations/2 {
 			t.Error("half of the appends have a number and wait for the database")
@@ -190,10 +190,20 @@ func (d Database) wideBacklog(t *testing.T) {
 	running.Wait()
 }
 
-type allocFunc func(context.Context, client.Key, ...client.CallOption) (client.Result, error)
+// allocFunc is an Allocator that answers the requests of a call one after another.
+type allocFunc func(context.Context, client.Request) (client.Result, error)
 
-func (f allocFunc) Alloc(ctx context.Context, key client.Key, opts ...client.CallOption) (client.Result, error) {
-	return f(ctx, key, opts...)
+func (f allocFunc) AllocMany(ctx context.Context, requests []client.Request) ([]client.Result, error) {
+	results := make([]client.Result, len(requests))
+	for i, request := range requests {
+		result, err := f(ctx, request)
+		results[i], results[i].Err = result, err
+	}
+	return results, nil
+}
+
+func pass(ctx context.Context, numbers *client.Client, r client.Request) (client.Result, error) {
+	return numbers.AllocN(ctx, r.Key, r.N, client.WithRequestID(r.RequestID))
 }
 
 // Appends that wait for seqsvr hold neither the only connection nor the admission of others.
@@ -205,13 +215,13 @@ func (d Database) stalledKey(t *testing.T) {
 	db, numbers := d.Open(t), newNumbers(t)
 	db.SetMaxOpenConns(1)
 	var stalled atomic.Int64
-	log := d.newLog(t, db, allocFunc(func(ctx context.Context, key client.Key, opts ...client.CallOption) (client.Result, error) {
-		if key.Text() == "stalled" {
+	log := d.newLog(t, db, allocFunc(func(ctx context.Context, r client.Request) (client.Result, error) {
+		if r.Key.Text() == "stalled" {
 			stalled.Add(1)
 			<-ctx.Done()
 			return client.Result{}, ctx.Err()
 		}
-		return numbers.Alloc(ctx, key, opts...)
+		return pass(ctx, numbers, r)
 	}), 0)
 	for i := range 20 {
 		running.Go(func() { _, _ = log.Append(ctx, "stalled", fmt.Sprint(i), nil) })

@@ -14,6 +14,7 @@ DO $install$
 DECLARE
   lacking text;
   callable regprocedure;
+  caller text;
 BEGIN
 
 CREATE TABLE IF NOT EXISTS messages (
@@ -63,6 +64,10 @@ END;
 
 -- Helpers. Applications do not call the functions whose names begin with an underscore. They run
 -- with the settings that the end of this file gives to the calls.
+--
+-- The application may add columns of any name to the table. Such a column could take the place of a
+-- variable or of an outer query's column. Every query therefore qualifies those names, or first selects
+-- the columns that it needs. The planner removes such a subquery.
 
 -- These are helpers of release 0.6.0.
 FOR callable IN
@@ -143,8 +148,14 @@ CREATE OR REPLACE FUNCTION _msglog_cover(room text, number bigint) RETURNS TABLE
 LANGUAGE sql STABLE AS $$
   SELECT greatest(previous.last_seq, marker.last_seq, 0), coalesce(marker.last_seq, 0), previous.created_ms
   FROM (SELECT) one
-  LEFT JOIN (SELECT last_seq, created_ms FROM messages WHERE conversation = room AND seq <= number ORDER BY seq DESC LIMIT 1) previous ON true
-  LEFT JOIN (SELECT last_seq FROM messages WHERE conversation = room AND seq <= 0 ORDER BY seq LIMIT 1) marker ON true
+  LEFT JOIN (
+    SELECT last_seq, created_ms FROM (SELECT conversation, seq, last_seq, created_ms FROM messages) m
+    WHERE conversation = room AND seq <= number ORDER BY seq DESC LIMIT 1
+  ) previous ON true
+  LEFT JOIN (
+    SELECT last_seq FROM (SELECT conversation, seq, last_seq FROM messages) m
+    WHERE conversation = room AND seq <= 0 ORDER BY seq LIMIT 1
+  ) marker ON true
 $$;
 
 CREATE OR REPLACE FUNCTION _msglog_covered(room text, number bigint) RETURNS bigint
@@ -178,9 +189,19 @@ DECLARE
   gap_ends bigint[];
 BEGIN
   PERFORM _msglog_claim(rooms[1], id);
-  -- All transactions lock their rows in the same order.
-  INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id, body)
-  SELECT room, number, number, now_ms, id, content FROM unnest(rooms, numbers) given(room, number) ORDER BY room COLLATE "C";
+  IF cardinality(rooms) = 1 AND rooms[1] IS NOT NULL AND numbers[1] IS NOT NULL THEN
+    -- This is the usual call, and its statements cost half as much without arrays.
+    INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id, body)
+    VALUES (rooms[1], numbers[1], numbers[1], now_ms, id, content);
+    IF numbers[1] - covered BETWEEN 1 AND 32 FROM _msglog_cover(rooms[1], numbers[1] - 1) THEN
+      PERFORM _msglog_note_written(rooms);
+      RETURN true;
+    END IF;
+  ELSE
+    -- All transactions lock their rows in the same order.
+    INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id, body)
+    SELECT room, number, number, now_ms, id, content FROM unnest(rooms, numbers) given(room, number) ORDER BY room COLLATE "C";
+  END IF;
 
   -- Purged numbers, and most of a long gap, have no rows that the primary key could protect. This
   -- check must follow the insert, so that it sees a purge that has just deleted the number's row.
@@ -230,8 +251,8 @@ END $$;
 CREATE OR REPLACE FUNCTION _msglog_delete(room text, new_floor bigint) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES (room, 0, new_floor, _msglog_now())
-  ON CONFLICT (conversation, seq) DO UPDATE SET last_seq = new_floor WHERE messages.last_seq < new_floor;
-  DELETE FROM messages WHERE conversation = room AND seq > 0 AND seq <= new_floor;
+  ON CONFLICT (conversation, seq) DO UPDATE SET last_seq = excluded.last_seq WHERE messages.last_seq < excluded.last_seq;
+  DELETE FROM messages WHERE conversation = _msglog_delete.room AND seq > 0 AND seq <= _msglog_delete.new_floor;
   PERFORM _msglog_note_written(ARRAY[room]);
 END $$;
 
@@ -258,7 +279,10 @@ BEGIN
   SELECT array_agg(absent ORDER BY absent) INTO numbers
   FROM (
     SELECT seq, created_ms, lag(last_seq, 1, after) OVER (ORDER BY seq) AS previous
-    FROM (SELECT seq, last_seq, created_ms FROM messages WHERE conversation = room AND seq > after ORDER BY seq LIMIT 100) later
+    FROM (
+      SELECT seq, last_seq, created_ms FROM (SELECT conversation, seq, last_seq, created_ms FROM messages) m
+      WHERE conversation = room AND seq > after ORDER BY seq LIMIT 100
+    ) later
   ) vacancies, generate_series(previous + 1, previous + least(seq - 1 - previous, 32)) absent
   WHERE seq - 1 > previous AND _msglog_overdue(created_ms);
   IF numbers IS NULL OR NOT _msglog_may_void(room, ARRAY[numbers[1]]) THEN
@@ -325,7 +349,10 @@ BEGIN
         SELECT previous + 1, previous + least(seq - 1 - previous, 32), false, created_ms
         FROM (
           SELECT seq, created_ms, lag(last_seq, 1, after) OVER (ORDER BY seq) AS previous
-          FROM (SELECT seq, last_seq, created_ms FROM messages WHERE conversation = name AND seq > after ORDER BY seq LIMIT 100) later
+          FROM (
+            SELECT seq, last_seq, created_ms FROM (SELECT conversation, seq, last_seq, created_ms FROM messages) m
+            WHERE conversation = name AND seq > after ORDER BY seq LIMIT 100
+          ) later
         ) following
         WHERE seq - 1 > previous AND _msglog_overdue(created_ms)
         UNION ALL
@@ -381,7 +408,10 @@ BEGIN
   reached := greatest(after, _msglog_covered(room, after));
   blocked := false;
   LOOP
-    FOR following IN SELECT seq, last_seq, message_id FROM messages WHERE conversation = room AND seq > reached ORDER BY seq LIMIT 100 LOOP
+    FOR following IN
+      SELECT seq, last_seq, message_id FROM (SELECT conversation, seq, last_seq, message_id FROM messages) m
+      WHERE conversation = room AND seq > reached ORDER BY seq LIMIT 100
+    LOOP
       IF most = 0 OR reached >= through THEN
         RETURN;
       END IF;
@@ -402,7 +432,8 @@ CREATE OR REPLACE FUNCTION _msglog_start(room text, through bigint, most integer
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   RETURN coalesce((
-    SELECT seq - 1 FROM messages WHERE conversation = room AND seq <= through AND coalesce(message_id, '') <> '' AND last_seq <> 0
+    SELECT seq - 1 FROM (SELECT conversation, seq, last_seq, message_id FROM messages) m
+    WHERE conversation = room AND seq <= through AND coalesce(message_id, '') <> '' AND last_seq <> 0
     ORDER BY seq DESC LIMIT 1 OFFSET greatest(most, 1) - 1), 0);
 END $$;
 
@@ -449,31 +480,36 @@ BEGIN
   SELECT scan.reached, scan.blocked, (SELECT floor FROM _msglog_cover(room, 0)) > after,
     m.seq, m.message_id::text COLLATE "default", m.body, m.created_ms
   FROM (SELECT) one LEFT JOIN (
-    SELECT * FROM messages
+    SELECT * FROM (SELECT conversation, seq, created_ms, message_id, body FROM messages) stored
     WHERE conversation = room AND seq > after AND seq <= scan.reached AND coalesce(message_id, '') <> ''
     ORDER BY seq DESC LIMIT most
   ) m ON true
   ORDER BY m.seq;
 END $$;
 
--- The calls.
-
--- Stores a message under a number from seqsvr. The outcome is one of:
---
---   stored     The message has this number, once the transaction commits.
---   duplicate  A message with this ID is stored already, as stored_seq.
---   conflict   Likewise, but its body differs. This body is not stored.
---   taken      Readers have passed the number. Allocate another, with a new request ID.
---   wait       Repeat the call with the same number, after a pause.
-CREATE OR REPLACE FUNCTION msglog_append(room text, number bigint, id text, content bytea, OUT outcome text, OUT stored_seq bigint)
+-- Raises an error that names what is wrong with an append, if anything is.
+CREATE OR REPLACE FUNCTION _msglog_check_append(rooms text[], numbers bigint[], id text) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-  SELECT one.outcome, one.stored_seq INTO outcome, stored_seq FROM msglog_append_many(ARRAY[room], ARRAY[number], id, content) one;
+  PERFORM _msglog_check(rooms);
+  PERFORM _msglog_limit_rooms(rooms);
+  PERFORM _msglog_require(cardinality(rooms) = cardinality(numbers) AND coalesce(array_ndims(rooms), 1) = 1, 'each conversation needs one number');
+  PERFORM _msglog_require(0 < ALL (numbers), 'a number is at least 1');
+  PERFORM _msglog_require(octet_length(id) BETWEEN 1 AND 255, 'a message ID has 1 to 255 bytes');
+  PERFORM _msglog_require(count(DISTINCT name COLLATE "C") = count(*), 'a conversation is listed twice') FROM unnest(rooms) name;
 END $$;
 
--- Stores one message in several conversations, each under its own number. Returns an outcome of
--- msglog_append for each, in the order of the arrays.
-CREATE OR REPLACE FUNCTION msglog_append_many(rooms text[], numbers bigint[], id text, content bytea)
+-- Tells whether an append to one conversation may skip _msglog_check_append, whose queries cost more than
+-- storing the message.
+CREATE OR REPLACE FUNCTION _msglog_valid_append(room text, number bigint, id text) RETURNS boolean LANGUAGE sql STABLE AS $$
+  SELECT octet_length(room) BETWEEN 1 AND 255 AND number > 0 AND octet_length(id) BETWEEN 1 AND 255
+    AND current_setting('transaction_isolation') = 'read committed'
+    AND current_setting('transaction_read_only') = 'off' AND has_any_column_privilege('messages'::regclass, 'INSERT')
+$$;
+
+-- Returns the outcomes of an append that _msglog_store has refused. It stores the message in as many of the
+-- other conversations as it can. It never inserts a single one again, which would double the wait for a lock.
+CREATE OR REPLACE FUNCTION _msglog_refused(rooms text[], numbers bigint[], id text, content bytea)
 RETURNS TABLE (room text, outcome text, stored_seq bigint) LANGUAGE plpgsql AS $$
 DECLARE
   outcomes text[];
@@ -482,17 +518,6 @@ DECLARE
   part record;
   place integer;
 BEGIN
-  PERFORM _msglog_check(rooms);
-  PERFORM _msglog_limit_rooms(rooms);
-  PERFORM _msglog_require(cardinality(rooms) = cardinality(numbers) AND coalesce(array_ndims(rooms), 1) = 1, 'each conversation needs one number');
-  PERFORM _msglog_require(0 < ALL (numbers), 'a number is at least 1');
-  PERFORM _msglog_require(octet_length(id) BETWEEN 1 AND 255, 'a message ID has 1 to 255 bytes');
-  PERFORM _msglog_require(count(DISTINCT name COLLATE "C") = count(*), 'a conversation is listed twice') FROM unnest(rooms) name;
-  IF cardinality(rooms) = 0 OR _msglog_store(rooms, numbers, id, content) THEN
-    RETURN QUERY SELECT name, 'stored', number FROM unnest(rooms, numbers) given(name, number);
-    RETURN;
-  END IF;
-
   -- This is one query, so if a concurrent call with the same ID has taken a number, it finds the message too.
   SELECT array_agg(CASE
       WHEN earlier.differs THEN 'conflict'
@@ -506,7 +531,8 @@ BEGIN
   CROSS JOIN _msglog_cover(name, number)
   LEFT JOIN LATERAL (
     SELECT seq, content <> '' AND body IS DISTINCT FROM content AS differs
-    FROM messages WHERE conversation = name AND message_id BETWEEN id AND id ORDER BY message_id LIMIT 1
+    FROM (SELECT conversation, seq, message_id, body FROM messages) m
+    WHERE conversation = name AND message_id BETWEEN id AND id ORDER BY message_id LIMIT 1
   ) earlier ON true;
 
   -- The numbers of duplicates are not needed. If this fails, readers void them after the grace period.
@@ -531,6 +557,54 @@ BEGIN
   RETURN QUERY
   SELECT name, result, CASE WHEN result = 'stored' THEN number ELSE seq END
   FROM unnest(rooms, numbers, outcomes, seqs) given(name, number, result, seq);
+END $$;
+
+-- The calls.
+
+-- Stores a message under a number from seqsvr. The outcome is one of:
+--
+--   stored     The message has this number, once the transaction commits.
+--   duplicate  A message with this ID is stored already, as stored_seq.
+--   conflict   Likewise, but its body differs. This body is not stored.
+--   taken      Readers have passed the number. Allocate another, with a new request ID.
+--   wait       Repeat the call with the same number, after a pause.
+CREATE OR REPLACE FUNCTION msglog_append(room text, number bigint, id text, content bytea, OUT outcome text, OUT stored_seq bigint)
+LANGUAGE plpgsql AS $$
+BEGIN
+  IF _msglog_valid_append(room, number, id) IS NOT TRUE THEN
+    PERFORM _msglog_check_append(ARRAY[room], ARRAY[number], id);
+  END IF;
+  IF _msglog_store(ARRAY[room], ARRAY[number], id, content) THEN
+    outcome := 'stored';
+    stored_seq := number;
+  ELSE
+    SELECT one.outcome, one.stored_seq INTO outcome, stored_seq FROM _msglog_refused(ARRAY[room], ARRAY[number], id, content) one;
+  END IF;
+END $$;
+
+-- Stores one message in several conversations, each under its own number. Returns an outcome of
+-- msglog_append for each, in the order of the arrays.
+CREATE OR REPLACE FUNCTION msglog_append_many(rooms text[], numbers bigint[], id text, content bytea)
+RETURNS TABLE (room text, outcome text, stored_seq bigint) LANGUAGE plpgsql AS $$
+DECLARE
+  one_room boolean := cardinality(rooms) = 1 AND cardinality(numbers) = 1 AND _msglog_valid_append(rooms[1], numbers[1], id);
+BEGIN
+  IF one_room IS NOT TRUE THEN
+    PERFORM _msglog_check_append(rooms, numbers, id);
+    IF cardinality(rooms) = 0 THEN
+      RETURN;
+    END IF;
+  END IF;
+  IF NOT _msglog_store(rooms, numbers, id, content) THEN
+    RETURN QUERY SELECT * FROM _msglog_refused(rooms, numbers, id, content);
+  ELSIF one_room THEN
+    room := rooms[1];
+    outcome := 'stored';
+    stored_seq := numbers[1];
+    RETURN NEXT;
+  ELSE
+    RETURN QUERY SELECT name, 'stored', number FROM unnest(rooms, numbers) given(name, number);
+  END IF;
 END $$;
 
 -- Returns the messages after a cursor, which is 0 or the next_cursor of a page.
@@ -623,14 +697,17 @@ BEGIN
       SELECT count(*) AS found, min(previous) FILTER (WHERE seq - 1 > previous) AS stop, max(last_seq) AS last
       FROM (
         SELECT seq, last_seq, lag(last_seq, 1, cover.start) OVER (ORDER BY seq) AS previous
-        FROM (SELECT seq, last_seq FROM messages WHERE conversation = given.name AND seq > cover.start ORDER BY seq LIMIT most) later
+        FROM (
+          SELECT seq, last_seq FROM (SELECT conversation, seq, last_seq FROM messages) stored
+          WHERE conversation = given.name AND seq > cover.start ORDER BY seq LIMIT most
+        ) later
       ) following
     ) scan
     CROSS JOIN LATERAL (
       SELECT coalesce(scan.stop, scan.last, cover.start) AS reached, scan.found = 0 AND cover.covered < given.after AS beyond
     ) page
     LEFT JOIN LATERAL (
-      SELECT * FROM messages
+      SELECT * FROM (SELECT conversation, seq, created_ms, message_id, body FROM messages) stored
       WHERE page.reached > cover.start AND conversation = given.name AND seq > cover.start AND seq <= page.reached AND coalesce(message_id, '') <> ''
       ORDER BY seq LIMIT most
     ) m ON true
@@ -684,7 +761,8 @@ BEGIN
   RETURN QUERY
   SELECT given.name, (
     SELECT count(*) FROM (
-      SELECT FROM messages WHERE conversation = given.name AND seq > given.read_up_to AND coalesce(message_id, '') <> '' ORDER BY seq LIMIT most
+      SELECT FROM (SELECT conversation, seq, message_id FROM messages) m
+      WHERE conversation = given.name AND seq > given.read_up_to AND coalesce(message_id, '') <> '' ORDER BY seq LIMIT most
     ) later)
   FROM unnest(rooms, positions) WITH ORDINALITY given(name, read_up_to, i) ORDER BY given.i;
 END $$;
@@ -705,7 +783,8 @@ BEGIN
   RETURN QUERY
   SELECT given.name, newest.seq, newest.message_id::text COLLATE "default", newest.body, newest.created_ms
   FROM unnest(rooms) WITH ORDINALITY given(name, i), LATERAL (
-    SELECT * FROM messages m WHERE m.conversation = given.name AND coalesce(m.message_id, '') <> '' ORDER BY m.seq DESC LIMIT 1
+    SELECT m.seq, m.message_id, m.body, m.created_ms FROM messages m
+    WHERE m.conversation = given.name AND coalesce(m.message_id, '') <> '' ORDER BY m.seq DESC LIMIT 1
   ) newest ORDER BY given.i;
 END $$;
 
@@ -735,6 +814,16 @@ BEGIN
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
   outcome := 'wait';
 END $$;
+
+-- A database may grant no function to PUBLIC by default. The roles that could append before an upgrade
+-- then need the helpers that it has added.
+FOR caller IN
+  SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
+  FROM pg_proc, aclexplode(coalesce(proacl, acldefault('f', proowner)))
+  WHERE pronamespace = quote_ident(current_schema())::regnamespace AND proname = '_msglog_store'
+LOOP
+  EXECUTE 'GRANT EXECUTE ON FUNCTION _msglog_valid_append, _msglog_check_append, _msglog_refused TO ' || caller;
+END LOOP;
 
 -- These settings last for the duration of a call.
 --

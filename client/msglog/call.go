@@ -1,0 +1,150 @@
+package msglog
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Every append takes the same path:
+//
+//   - A call divides its messages into runs (run.go). A run is consecutive messages of one conversation.
+//   - A delivery (delivery.go) takes a range of numbers for each of its runs, and stores them in one transaction.
+//   - With Config.ShareTransactions, the queue (queue.go) makes one delivery of the runs of many small calls.
+//     Otherwise, and for the runs that the queue hands back, the call makes its own deliveries.
+
+// briefAllocWait is shorter than the default grace period, so that readers do not void the numbers
+// of a delivery while it waits for its slowest key.
+const briefAllocWait = 500 * time.Millisecond
+
+// call is the state of one call of an append method.
+type call struct {
+	*Log
+	with     func(*sql.Tx, int64) error
+	receipts []Receipt
+	// failed has the conversations in which a run has failed. Their later runs must not overtake it.
+	failed map[string]bool
+	// err is the error of the first run that has failed.
+	err error
+}
+
+// append stores messages, and always returns a receipt for each.
+func (l *Log) append(ctx context.Context, messages []addressed, with func(*sql.Tx, int64) error) ([]Receipt, error) {
+	c := call{Log: l, with: with, receipts: make([]Receipt, len(messages)), failed: map[string]bool{}}
+	if err := l.checkAppend(messages); err != nil {
+		return c.receipts, err
+	}
+	if err := l.checkTable(ctx); err != nil {
+		return c.receipts, err
+	}
+	waves, repeats := divide(ctx, messages)
+	for _, runs := range waves {
+		runs = slices.DeleteFunc(runs, func(r *run) bool { return c.failed[r.conversation] })
+		if l.cfg.ShareTransactions && with == nil && isSmall(messages) {
+			runs = c.share(ctx, runs)
+		}
+		if err := c.deliverAlone(ctx, runs); err != nil {
+			return c.receipts, err
+		}
+	}
+	if c.err != nil {
+		return c.receipts, c.err
+	}
+	if err := c.findRepeats(ctx, messages, repeats); err != nil {
+		return c.receipts, err
+	}
+	if i := slices.IndexFunc(c.receipts, func(r Receipt) bool { return r.Conflict }); i >= 0 {
+		return c.receipts, fmt.Errorf("ID %q, number %d of %q: %w", messages[i].ID, c.receipts[i].Seq, messages[i].conversation, ErrConflict)
+	}
+	return c.receipts, nil
+}
+
+// collect takes the results of a run that its delivery has ended.
+func (c *call) collect(r *run) {
+	for i, place := range r.places {
+		c.receipts[place] = r.receipts[i]
+	}
+	if r.err != nil {
+		c.failed[r.conversation], c.err = true, cmp.Or(c.err, r.err)
+	}
+}
+
+// share passes runs to the queue, and returns those that the call has to deliver itself.
+func (c *call) share(ctx context.Context, runs []*run) (late []*run) {
+	c.queue.add(runs)
+	for _, r := range runs {
+		switch {
+		case !r.await():
+			c.err = cmp.Or(c.err, ctx.Err())
+		case r.late:
+			late = append(late, r.again())
+		default:
+			c.collect(r)
+		}
+	}
+	return late
+}
+
+// deliverAlone stores runs in deliveries of the call's own.
+//
+// A key that gets no number must not use up the time of the others. The first round therefore waits only
+// briefly for numbers, and the second gives the remaining time to the runs that got none. Both
+// use the same request IDs, so an allocation that was cut short wastes no number.
+func (c *call) deliverAlone(ctx context.Context, runs []*run) (err error) {
+	if len(runs) > 1 {
+		if runs, err = c.round(ctx, runs, true); err != nil {
+			return err
+		}
+	}
+	_, err = c.round(ctx, runs, false)
+	return err
+}
+
+// round tries all runs, a chunk at a time. A brief round returns the runs that got no numbers. A round
+// stops only if ctx ends or the database is down, because the other chunks would take numbers that they cannot store.
+func (c *call) round(ctx context.Context, runs []*run, brief bool) (late []*run, err error) {
+	chunks := chunksOf(runs)
+	for i, chunk := range chunks {
+		d := delivery{Log: c.Log, with: c.with}
+		deadline, limited := ctx.Deadline()
+		switch left := time.Until(deadline); {
+		case brief && limited: // At least half of each chunk's share of the time is left for storing.
+			d.allocWait = min(briefAllocWait, left/time.Duration(2*(len(chunks)-i)))
+		case brief:
+			d.allocWait = briefAllocWait
+		case limited && len(runs) > 1: // A fifth of the time is left for storing.
+			d.allocWait = left / 5 * 4
+		}
+		down, err := d.admitAndDeliver(ctx, chunk)
+		for _, r := range chunk {
+			if r.late && brief {
+				late = append(late, r.again())
+			} else {
+				c.collect(r)
+			}
+		}
+		if down || err != nil {
+			return nil, cmp.Or(err, c.err)
+		}
+	}
+	return late, nil
+}
+
+// findRepeats fills in the receipts of the messages whose IDs an earlier message of the call has stored.
+func (c *call) findRepeats(ctx context.Context, messages []addressed, places []int) error {
+	repeats := make([]addressed, len(places))
+	for i, place := range places {
+		repeats[i] = messages[place]
+	}
+	found, err := c.findStored(ctx, repeats)
+	for i, place := range places {
+		c.receipts[place] = found[i]
+		if err == nil && found[i].Seq == 0 {
+			err = fmt.Errorf("the message %q was purged during the call", repeats[i].ID)
+		}
+	}
+	return err
+}

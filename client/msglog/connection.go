@@ -1,0 +1,215 @@
+package msglog
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"sync"
+	"time"
+)
+
+// This file keeps a connection that hangs from stopping the Log.
+//
+// The Log never cancels a commit. PostgreSQL answers a cancellation by no longer waiting for its standby, and then
+// shows the rows to everyone. A retry or a reader would see a message that a failover can lose. Only the caller returns
+// at its deadline, and the connection stays busy until the server answers or the socket fails.
+//
+// If the server has gone silent, that may never happen, and some drivers abandon no statement at all. database/sql
+// cannot give up a connection that is in use, so the Log raises the pool's limit by one for each silent connection.
+
+// stall is the time after which a step counts as slow. It exceeds a normal write.
+func (l *Log) stall() time.Duration { return max(l.cfg.Grace/10, 100*time.Millisecond) }
+
+// silentAfter is the time after which the Log's own statements of one transaction count as unanswered.
+func (l *Log) silentAfter() time.Duration { return l.cfg.Grace + 2*time.Second }
+
+// transaction is a write transaction on a connection of its own.
+type transaction struct {
+	*sql.Tx
+	conn *sql.Conn
+	// abort cancels the context with which the transaction began. Drivers also use that context for the commit.
+	abort context.CancelFunc
+	// leave frees the transaction's slot of connectionSemaphore, and unwatch ends Log.watch. Both may be called more than once.
+	leave, unwatch func()
+}
+
+// begin starts a transaction. If its connection is slow to do so, one more competes with it.
+func (l *Log) begin(ctx context.Context) (*transaction, error) {
+	wanted, decided := context.WithCancel(ctx)
+	defer decided()
+	type outcome struct {
+		t   *transaction
+		err error
+	}
+	outcomes := make(chan outcome)
+	try := func() {
+		t, err := l.open(wanted)
+		select {
+		case outcomes <- outcome{t, err}:
+		case <-wanted.Done():
+			if err == nil {
+				t.rollBack()
+			}
+		}
+	}
+	go try()
+	slow := time.NewTimer(2 * l.stall())
+	defer slow.Stop()
+	for {
+		select {
+		case o := <-outcomes:
+			return o.t, o.err
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-slow.C:
+			// If the pool is full, the first attempt is probably still waiting for its connection.
+			if pool := l.db.Stats(); l.cfg.Dialect != SQLite && (pool.MaxOpenConnections == 0 || pool.InUse < pool.MaxOpenConnections) {
+				go try()
+			}
+		}
+	}
+}
+
+// open takes a connection, and begins a transaction on it. The transaction has the values of wanted, but does not end with it.
+func (l *Log) open(wanted context.Context) (*transaction, error) {
+	start := time.Now()
+	for broken := 0; ; {
+		t, err := l.tryOpen(wanted)
+		switch {
+		case errors.Is(err, errStandbyAwaited):
+			if err := pause(wanted, start); err != nil {
+				return nil, err
+			}
+		case errors.Is(err, driver.ErrBadConn) && broken < l.appendsMax():
+			broken++ // After a restart of the server, all idle connections of the pool are broken.
+		default:
+			return t, err
+		}
+	}
+}
+
+var errStandbyAwaited = errors.New("the server's commits are waiting for a standby")
+
+func (l *Log) tryOpen(wanted context.Context) (_ *transaction, err error) {
+	_, leave, err := enter(wanted, semaphoreKey{db: l.db, kind: connectionSemaphore}, l.transactionsMax())
+	if err != nil {
+		return nil, err
+	}
+	ctx, abort := context.WithCancel(context.WithoutCancel(wanted))
+	// A cancellation closes the connection, so one that is merely slower than its rival gets time to answer.
+	defer context.AfterFunc(wanted, func() { time.AfterFunc(cleanupTimeout, abort) })()
+	t := &transaction{abort: abort, leave: leave, unwatch: func() {}}
+	defer func() {
+		if err != nil {
+			t.release()
+		}
+	}()
+	if t.conn, err = l.db.Conn(ctx); err != nil {
+		return nil, err
+	}
+	if err := wanted.Err(); err != nil {
+		return nil, err
+	}
+	t.unwatch = l.watch(leave)
+	if l.awaitsStandby(ctx, t.conn) {
+		return nil, errStandbyAwaited
+	}
+	if t.Tx, err = t.conn.BeginTx(ctx, &sql.TxOptions{Isolation: l.dialect.isolation}); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// awaitsStandby reports whether connections are silent because a live primary has lost its standby. Further commits
+// would then only use up the server's connections, and leave the Log none to replace after a failover.
+func (l *Log) awaitsStandby(ctx context.Context, conn *sql.Conn) (waits bool) {
+	if _, silent := poolLimit(l.db); silent == 0 || l.cfg.Dialect != PostgreSQL {
+		return false
+	}
+	const query = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query_start < now() - INTERVAL '1 second')"
+	return conn.QueryRowContext(ctx, query).Scan(&waits) == nil && waits
+}
+
+func (t *transaction) commit() error {
+	defer t.release()
+	return t.Commit()
+}
+
+func (t *transaction) rollBack() {
+	defer t.release()
+	defer time.AfterFunc(cleanupTimeout, t.abort).Stop()
+	_ = t.Rollback() // After an error, the driver closes the connection, which has the same effect.
+}
+
+func (t *transaction) release() {
+	if t.conn != nil {
+		t.conn.Close()
+	}
+	t.abort()
+	t.unwatch()
+	t.leave()
+}
+
+// watch replaces a connection if it stays silent, and then calls leave. The connection's user calls stop once it has an answer.
+func (l *Log) watch(leave func()) (stop func()) {
+	if l.cfg.Dialect == SQLite {
+		return func() {} // It has no server.
+	}
+	counted := make(chan struct{})
+	timer := time.AfterFunc(l.silentAfter(), func() {
+		defer close(counted)
+		countSilent(l.db, 1)
+		leave()
+	})
+	return sync.OnceFunc(func() {
+		if !timer.Stop() {
+			<-counted
+			countSilent(l.db, -1)
+		}
+	})
+}
+
+// replacedPoolsMax limits the replacements to this multiple of the application's limit.
+const replacedPoolsMax = 3
+
+// silences has the pools that have silent connections.
+var silences = struct {
+	sync.Mutex
+	byPool map[*sql.DB]silence
+}{byPool: map[*sql.DB]silence{}}
+
+// silence counts a pool's silent connections, and by how many its limit is raised.
+type silence struct{ connections, replaced int }
+
+// poolLimit returns the limit that the application has set, which is 0 if there is none.
+func poolLimit(db *sql.DB) (limit, silent int) {
+	silences.Lock()
+	defer silences.Unlock()
+	s := silences.byPool[db]
+	return s.ownLimit(db), s.connections
+}
+
+func (s silence) ownLimit(db *sql.DB) int {
+	raised := db.Stats().MaxOpenConnections
+	if raised <= s.replaced { // There is no limit, or the application has lowered it meanwhile.
+		return raised
+	}
+	return raised - s.replaced
+}
+
+func countSilent(db *sql.DB, change int) {
+	silences.Lock()
+	defer silences.Unlock()
+	s := silences.byPool[db]
+	limit := s.ownLimit(db)
+	s.connections += change
+	s.replaced = min(s.connections, replacedPoolsMax*limit)
+	if limit > 0 {
+		db.SetMaxOpenConns(limit + s.replaced)
+	}
+	silences.byPool[db] = s
+	if s.connections == 0 {
+		delete(silences.byPool, db)
+	}
+}

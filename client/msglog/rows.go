@@ -1,0 +1,199 @@
+package msglog
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// This file has the statements that insert messages, and that find them by their IDs.
+
+// newRow is a row to insert. Its entry is nil if it is a placeholder.
+type newRow struct {
+	position
+	entry *Entry
+}
+
+// values returns the row's ID, its body and its own columns.
+func (l *Log) values(e *Entry) []any {
+	if e == nil {
+		return append([]any{nil, nil}, l.ownValues(nil)...)
+	}
+	return append([]any{e.ID, e.Body}, l.ownValues(e)...)
+}
+
+// insertRows is the statement of insert that adds the tickets' rows. long tells whether they have a long range.
+func (l *Log) insertRows(ctx context.Context, tx *sql.Tx, tickets []ticket, long bool) error {
+	var rows []newRow
+	for _, t := range tickets {
+		for offset := range t.last - t.seq + 1 {
+			r := newRow{position: position{t.conversation, t.seq + offset}}
+			if t.entries != nil {
+				r.entry = t.entries[offset]
+			}
+			rows = append(rows, r)
+		}
+	}
+	for chunk := range slices.Chunk(rows, listMax) {
+		query, args := l.insertion(chunk)
+		if long && l.cfg.Dialect == PostgreSQL {
+			// While the rows of a long range are locked, no writer can pass them. If this connection hangs, the server must
+			// therefore end the transaction. The setting is a part of this statement, so that it spares a slow upload.
+			idle := min(max(l.cfg.Grace, time.Second), time.Hour)
+			query += " WHERE (SELECT set_config('idle_in_transaction_session_timeout', ?, TRUE)) IS NOT NULL"
+			args = append(args, strconv.FormatInt(idle.Milliseconds(), 10))
+		}
+		if _, err := tx.ExecContext(ctx, l.sql(query), args...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *Log) insertion(rows []newRow) (query string, args []any) {
+	query = "INSERT INTO $T (" + strings.Join(slices.Concat(logColumns, l.ownColumns()), ", ") + ") SELECT v.column2, v.column3, v.column3, ?, "
+	args = []any{time.Now().UnixMilli()}
+	first := rows[0].entry
+	if slices.ContainsFunc(rows, func(r newRow) bool { return r.entry != first }) {
+		from, values := l.messageTable(rows)
+		return query + "v.column4, v.column5" + l.eachOwn(", v.own%d") + " FROM " + from + l.failIfRowsAreLocked(), append(args, values...)
+	}
+	// The rows differ only in their positions, so the other values are sent once.
+	spans := make([]span, len(rows))
+	for i, r := range rows {
+		spans[i] = span{r.position, r.seq}
+	}
+	from, positions := l.spanTable(spans)
+	return query + repeat("?", ", ", 2+len(l.cfg.Columns)) + " FROM " + from, slices.Concat(args, l.values(first), positions)
+}
+
+// eachOwn repeats a format with the index of each of Config.Columns.
+func (l *Log) eachOwn(format string) string {
+	var all strings.Builder
+	for i := range l.cfg.Columns {
+		fmt.Fprintf(&all, format, i)
+	}
+	return all.String()
+}
+
+// failIfRowsAreLocked returns the end of an insert of several messages. On MySQL 8, it makes the insert fail at once if
+// another transaction has one of its numbers or IDs. The shortest lock wait there is a second, which would use up the
+// deadlines of the other calls. The joins add no rows. Older versions and MariaDB ignore the comment.
+func (l *Log) failIfRowsAreLocked() string {
+	if l.cfg.Dialect != MySQL {
+		return ""
+	}
+	return " /*!80001 LEFT JOIN $T same_seq ON same_seq.conversation = v.column2 AND same_seq.seq = v.column3" +
+		" LEFT JOIN $T same_id ON same_id.conversation = v.column2 AND same_id.message_id = v.column4 FOR SHARE NOWAIT */"
+}
+
+// messageTable is like spanTable for rows with different messages. Its column4 is the ID, and column5 the body.
+// The columns own0, own1 and so on are those of Config.Columns.
+func (l *Log) messageTable(rows []newRow) (from string, args []any) {
+	if l.cfg.Dialect == PostgreSQL {
+		return l.messageArrays(rows)
+	}
+	for i, r := range rows {
+		args = append(append(args, i, r.conversation, r.seq), l.values(r.entry)...)
+	}
+	// A cast of an own column's value would keep the database from converting it to types such as MariaDB's UUID.
+	mysqlColumns := "CAST(? AS BINARY) column4, CAST(? AS BINARY) column5" + l.eachOwn(", ? own%d")
+	from, args = l.paddedTable(repeat("?", ", ", 2+len(l.cfg.Columns)), mysqlColumns, args, append([]any{-1, "", 0}, l.values(nil)...)...)
+	if l.cfg.Dialect == MySQL {
+		return from, args
+	}
+	renamed := "column2, column3, column4, column5"
+	for i := range l.cfg.Columns { // SQLite numbers the columns of VALUES.
+		renamed += fmt.Sprintf(", column%d own%d", 6+i, i)
+	}
+	return "(SELECT " + renamed + " FROM " + from + ") v", args
+}
+
+func (l *Log) messageArrays(rows []newRow) (from string, args []any) {
+	// The text of an array would double the bodies' size. They are joined instead, and a length of -1 means NULL.
+	bodies, offsets := []byte{}, map[*Entry]int{}
+	for _, r := range rows {
+		if _, ok := offsets[r.entry]; !ok && r.entry != nil {
+			offsets[r.entry] = len(bodies)
+			bodies = append(bodies, r.entry.Body...)
+		}
+	}
+	arrays := textArray + ", " + numberArray + ", " + textArray + ", " + numberArray + ", " + numberArray
+	args = []any{
+		bodies,
+		array(rows, func(r newRow) string { return r.conversation }),
+		array(rows, func(r newRow) string { return strconv.FormatInt(r.seq, 10) }),
+		nullableArray(rows, func(r newRow) (string, bool) {
+			if r.entry == nil {
+				return "", false
+			}
+			return r.entry.ID, true
+		}),
+		array(rows, func(r newRow) string { return strconv.Itoa(offsets[r.entry]) }),
+		array(rows, func(r newRow) string {
+			if r.entry == nil || r.entry.Body == nil {
+				return "-1"
+			}
+			return strconv.Itoa(len(r.entry.Body))
+		}),
+	}
+	for i, column := range l.ownColumns() {
+		// PostgreSQL refuses an array of text for a column of another type. The empty array gives the parameter that type.
+		arrays += ", (SELECT COALESCE(?, ARRAY(SELECT " + column + " FROM $T WHERE FALSE)))"
+		args = append(args, nullableArray(rows, func(r newRow) (value string, ok bool) {
+			if r.entry != nil {
+				value, ok = r.entry.Columns[l.cfg.Columns[i]]
+			}
+			return value, ok
+		}))
+	}
+	const body = "CASE WHEN l >= 0 THEN SUBSTR(CAST(? AS BYTEA), CAST(o AS INT) + 1, CAST(l AS INT)) END"
+	own := l.eachOwn(", own%d")
+	return "(SELECT c column2, s column3, i column4, " + body + " column5" + own + " FROM unnest(" + arrays + ") u(c, s, i, o, l" + own + ")) v", args
+}
+
+// findStored returns a receipt for each message whose ID the table has, and an empty receipt for the others.
+func (l *Log) findStored(ctx context.Context, messages []addressed) ([]Receipt, error) {
+	receipts := make([]Receipt, len(messages))
+	for first := 0; first < len(messages); first += listMax {
+		query, args := l.selectionByIDs(messages[first:min(first+listMax, len(messages))])
+		err := l.query(ctx, l.db, query, args, func(rows *sql.Rows) error {
+			var i int
+			var seq int64
+			var stored sql.RawBytes
+			if err := rows.Scan(&i, &seq, &stored); err != nil {
+				return err
+			}
+			body := messages[first+i].Body
+			receipts[first+i] = Receipt{Seq: seq, Duplicate: true, Conflict: len(body) > 0 && !bytes.Equal(body, stored)}
+			return nil
+		})
+		if err != nil {
+			return receipts, err
+		}
+	}
+	return receipts, nil
+}
+
+// selectionByIDs returns a query for the index, the number and the body of each message that is stored.
+func (l *Log) selectionByIDs(messages []addressed) (query string, args []any) {
+	if l.cfg.Dialect == PostgreSQL {
+		// The range and the order select the index of the IDs, also with stale statistics.
+		query = "SELECT given.n - 1, earlier.* FROM unnest(" + textArray + ", " + textArray + ") WITH ORDINALITY given(c, i, n), " +
+			"LATERAL (SELECT seq, body FROM $T WHERE conversation = given.c AND message_id BETWEEN given.i AND given.i ORDER BY message_id LIMIT 1) earlier"
+		return query, []any{array(messages, func(m addressed) string { return m.conversation }), array(messages, func(m addressed) string { return m.ID })}
+	}
+	for i, m := range messages {
+		args = append(args, i, m.conversation, m.ID)
+	}
+	length := paddedLength(len(messages))
+	for range length - len(messages) {
+		args = append(args, 0, nil, nil)
+	}
+	return repeat("SELECT ?, seq, body FROM $T WHERE conversation = ? AND message_id = ?", " UNION ALL ", length), args
+}
