@@ -1,0 +1,86 @@
+package changes
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/seqsvr/seqsvr/client/msglog"
+)
+
+// Device is what a device knows of a room. Give it the rows from its cursor, the pages of history and their reactions,
+// in any order. It keeps the changes of a message that it lacks, because that message's page may be loading.
+type Device map[int64]*item
+
+type item struct {
+	// present is set once the row itself has arrived, and not only its changes.
+	present, deleted bool
+	text             string
+	// version is the number of the edit that text comes from, or 0.
+	version int64
+	// target is the message that a reaction belongs to, or 0 for a message.
+	target int64
+}
+
+// Shown is a message as the device displays it.
+type Shown struct {
+	Seq       int64
+	Text      string
+	Reactions []string
+}
+
+// Apply takes rows. A row may arrive more than once.
+func (d Device) Apply(rows ...msglog.Message) {
+	for _, m := range rows {
+		target, version := number(m, "target"), number(m, "version")
+		switch m.Columns["kind"] {
+		case edit:
+			d.item(target).setText(string(m.Body), m.Seq)
+		case deletion:
+			d.item(target).deleted = true
+		default:
+			own := d.item(m.Seq)
+			own.present, own.target, own.deleted = true, target, own.deleted || m.Body == nil
+			own.setText(string(m.Body), 0)
+			if version > 0 {
+				own.setText(m.Columns["edited"], version)
+			}
+		}
+	}
+}
+
+// Screen returns the messages in ascending order.
+func (d Device) Screen() (screen []Shown) {
+	places := map[int64]int{}
+	for _, seq := range slices.Sorted(maps.Keys(d)) {
+		it := d[seq]
+		place, targetIsShown := places[it.target]
+		switch {
+		case !it.present || it.deleted:
+		case it.target == 0:
+			places[seq], screen = len(screen), append(screen, Shown{Seq: seq, Text: it.text})
+		case targetIsShown:
+			screen[place].Reactions = append(screen[place].Reactions, it.text)
+		}
+	}
+	return screen
+}
+
+func (d Device) item(seq int64) *item {
+	if d[seq] == nil {
+		d[seq] = &item{}
+	}
+	return d[seq]
+}
+
+func (it *item) setText(text string, version int64) {
+	if version >= it.version {
+		it.text, it.version = text, version
+	}
+}
+
+// number returns a numeric column, or 0 if it is NULL.
+func number(m msglog.Message, column string) int64 {
+	n, _ := strconv.ParseInt(m.Columns[column], 10, 64)
+	return n
+}

@@ -1,0 +1,168 @@
+// Package changes is a recipe for edits, deletions and reactions on the message log, and for erasing a user's data.
+// Copy it, and adapt it.
+//
+// A change is an ordinary row whose column target names the changed message. It reaches every device by the same
+// cursor as messages do. Config.Visible keeps it out of unread counts, previews and pages of history.
+package changes
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/seqsvr/seqsvr/client/msglog"
+)
+
+// The values of the column kind. A message has none.
+const (
+	edit     = "edit"
+	deletion = "deletion"
+	reaction = "reaction"
+)
+
+// ErrGone means that the sender has no such message, or that it is deleted.
+var ErrGone = errors.New("the sender has no such message")
+
+// Server stores the messages and changes of rooms.
+type Server struct {
+	*msglog.Log
+	db      *sql.DB
+	dialect msglog.Dialect
+}
+
+// NewServer returns a Server for the table that Migrate creates.
+func NewServer(db *sql.DB, cfg msglog.Config) (*Server, error) {
+	// edited is a message's latest text, and version the number of that edit. The body keeps the first
+	// text, because a retry of the message would otherwise be a conflict.
+	cfg.Columns = []string{"sender", "kind", "target", "edited", "version"}
+	cfg.Visible = "target IS NULL AND body IS NOT NULL"
+	log, err := msglog.New(db, cfg)
+	return &Server{log, db, cfg.Dialect}, err
+}
+
+// Migrate creates the table. The indexes keep a room's many reactions out of the way of its messages.
+func (s *Server) Migrate(ctx context.Context) error {
+	statements := []string{s.Schema()}
+	for _, column := range []string{"sender VARCHAR(64)", "kind VARCHAR(16)", "target BIGINT", "edited TEXT", "version BIGINT"} {
+		statements = append(statements, "ALTER TABLE messages ADD "+column)
+	}
+	statements = append(statements, "CREATE INDEX by_target ON messages (conversation, target, seq)")
+	if s.dialect != msglog.MySQL {
+		statements = append(statements, "CREATE INDEX shown ON messages (conversation, seq) WHERE target IS NULL")
+	}
+	for _, statement := range statements {
+		if _, err := s.db.ExecContext(ctx, statement); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Send stores a message, and returns its number. IDs outlast an erasure, so they must not contain personal data.
+func (s *Server) Send(ctx context.Context, room, id, sender, text string) (int64, error) {
+	receipts, err := s.AppendBatch(ctx, []msglog.Entry{{Conversation: room, ID: id, Body: []byte(text), Columns: map[string]string{"sender": sender}}})
+	return receipts[0].Seq, err
+}
+
+// React stores a reaction to a message, and returns its number. Delete takes it back.
+func (s *Server) React(ctx context.Context, room, id, sender string, target int64, emoji string) (int64, error) {
+	columns := map[string]string{"sender": sender, "kind": reaction, "target": strconv.FormatInt(target, 10)}
+	receipts, err := s.AppendBatch(ctx, []msglog.Entry{{Conversation: room, ID: id, Body: []byte(emoji), Columns: columns}})
+	return receipts[0].Seq, err
+}
+
+// Edit replaces the text of a message. Of concurrent edits, the one with the highest number wins.
+func (s *Server) Edit(ctx context.Context, room, id, sender string, target int64, text string) error {
+	_, err := s.AppendWith(ctx, room, id, []byte(text), func(tx *sql.Tx, seq int64) error {
+		if err := s.beginChange(ctx, tx, room, seq, edit, sender, target); err != nil {
+			return err
+		}
+		const update = "UPDATE messages SET edited = ?, version = ? WHERE conversation = ? AND seq = ? AND COALESCE(version, 0) < ?"
+		_, err := tx.ExecContext(ctx, s.sql(update), text, seq, room, target, seq)
+		return err
+	})
+	return err
+}
+
+// Delete clears the text of a message and of its edits, or of a reaction.
+func (s *Server) Delete(ctx context.Context, room, id, sender string, target int64) error {
+	_, err := s.AppendWith(ctx, room, id, nil, func(tx *sql.Tx, seq int64) error {
+		if err := s.beginChange(ctx, tx, room, seq, deletion, sender, target); err != nil {
+			return err
+		}
+		const update = "UPDATE messages SET body = NULL, edited = NULL WHERE conversation = ? AND (seq = ? OR target = ? AND kind = '" + edit + "')"
+		_, err := tx.ExecContext(ctx, s.sql(update), room, target, target)
+		return err
+	})
+	return err
+}
+
+// beginChange locks the target, so that its changes take turns, and fills in the change's own row.
+func (s *Server) beginChange(ctx context.Context, tx *sql.Tx, room string, seq int64, kind, sender string, target int64) error {
+	query := "SELECT 1 FROM messages WHERE conversation = ? AND seq = ? AND sender = ? AND body IS NOT NULL"
+	if s.dialect != msglog.SQLite { // There, the transaction has the only write lock already.
+		query += " FOR UPDATE"
+	}
+	err := tx.QueryRowContext(ctx, s.sql(query), room, target, sender).Scan(new(int))
+	if errors.Is(err, sql.ErrNoRows) {
+		return ErrGone
+	} else if err != nil {
+		return err
+	}
+	_, err = tx.ExecContext(ctx, s.sql("UPDATE messages SET sender = ?, kind = ?, target = ? WHERE conversation = ? AND seq = ?"), sender, kind, target, room, seq)
+	return err
+}
+
+// Reactions returns the reactions to the messages of a page of history, with one query.
+func (s *Server) Reactions(ctx context.Context, room string, page msglog.Page) ([]msglog.Message, error) {
+	if len(page.Messages) == 0 {
+		return nil, nil
+	}
+	const query = "SELECT seq, body, target FROM messages WHERE conversation = ? AND target BETWEEN ? AND ? AND kind = '" + reaction + "' AND body IS NOT NULL"
+	rows, err := s.db.QueryContext(ctx, s.sql(query), room, page.Messages[0].Seq, page.Messages[len(page.Messages)-1].Seq)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	var reactions []msglog.Message
+	for rows.Next() {
+		var m msglog.Message
+		var target string
+		if err := rows.Scan(&m.Seq, &m.Body, &target); err != nil {
+			return nil, err
+		}
+		m.Columns = map[string]string{"kind": reaction, "target": target}
+		reactions = append(reactions, m)
+	}
+	return reactions, rows.Err()
+}
+
+// Erase removes what a user has written in a room, and then the user's name. Each removal is a deletion, so that
+// devices remove their copies too. Stop the user's writes first. After an error, call it again.
+func (s *Server) Erase(ctx context.Context, room, user string) error {
+	const next = "SELECT seq FROM messages WHERE conversation = ? AND seq > ? AND sender = ? AND body IS NOT NULL ORDER BY seq LIMIT 1"
+	for seq := int64(0); ; {
+		err := s.db.QueryRowContext(ctx, s.sql(next), room, seq, user).Scan(&seq)
+		if errors.Is(err, sql.ErrNoRows) {
+			_, err = s.db.ExecContext(ctx, s.sql("UPDATE messages SET sender = NULL WHERE conversation = ? AND sender = ?"), room, user)
+			return err
+		}
+		if err == nil {
+			err = s.Delete(ctx, room, fmt.Sprint("erasure-", seq), user, seq)
+		}
+		if err != nil && !errors.Is(err, ErrGone) {
+			return err
+		}
+	}
+}
+
+// sql numbers the placeholders for PostgreSQL.
+func (s *Server) sql(query string) string {
+	for n := 1; s.dialect == msglog.PostgreSQL && strings.Contains(query, "?"); n++ {
+		query = strings.Replace(query, "?", "$"+strconv.Itoa(n), 1)
+	}
+	return query
+}

@@ -1,0 +1,151 @@
+package databases
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/client/clienttest"
+	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/client/msglog/databases/changes"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+)
+
+const changedRoom = "room"
+
+func startChanges(t *testing.T, d database) (context.Context, *changes.Server) {
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	t.Cleanup(cancel)
+	numbers := clienttest.Start(t, 1).Client(t, client.WithBudget(testTimeout))
+	server, err := changes.NewServer(d.Open(t), msglog.Config{Dialect: d.Dialect, Numbers: numbers, Space: "conv", ShareTransactions: true})
+	must(t, err)
+	must(t, server.Migrate(ctx))
+	return ctx, server
+}
+
+// syncing is a device with its cursor.
+type syncing struct {
+	changes.Device
+	cursor int64
+}
+
+func (s *syncing) catchUp(ctx context.Context, server *changes.Server) error {
+	for {
+		page, err := server.Read(ctx, changedRoom, s.cursor, 20)
+		if err != nil || len(page.Messages) == 0 {
+			return err
+		}
+		s.Apply(page.Messages...)
+		s.cursor = page.Cursor
+	}
+}
+
+// openRoom loads a new device from the newest page backwards.
+func openRoom(ctx context.Context, server *changes.Server) (*syncing, error) {
+	page, err := server.Tail(ctx, changedRoom, 3)
+	s := &syncing{changes.Device{}, page.Cursor}
+	for err == nil && len(page.Messages) > 0 {
+		var reactions []msglog.Message
+		if reactions, err = server.Reactions(ctx, changedRoom, page); err == nil {
+			s.Apply(append(reactions, page.Messages...)...)
+			page, err = server.Before(ctx, changedRoom, page.Messages[0].Seq, 3)
+		}
+	}
+	return s, err
+}
+
+func TestChangesAreNotUnreadAndErasureReachesDevices(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, d database) {
+		ctx, server := startChanges(t, d)
+		for i, sender := range []string{"ann", "ann", "bo"} {
+			_, err := server.Send(ctx, changedRoom, fmt.Sprint(i), sender, sender+" says")
+			must(t, err)
+		}
+		must(t, server.Edit(ctx, changedRoom, "e", "ann", 1, "ann means"))
+		must(t, server.Delete(ctx, changedRoom, "d", "ann", 2))
+		_, err := server.React(ctx, changedRoom, "r", "ann", 3, "ann likes")
+		must(t, err)
+		for sender, target := range map[string]int64{"ann": 2, "bo": 1} {
+			if err := server.Edit(ctx, changedRoom, "refused"+sender, sender, target, "x"); !errors.Is(err, changes.ErrGone) {
+				t.Errorf("%s edits %d: got %v", sender, target, err)
+			}
+		}
+		unread, err := server.Unread(ctx, map[string]int64{changedRoom: 0})
+		must(t, err)
+		latest, err := server.Latest(ctx, []string{changedRoom})
+		if err != nil || unread[changedRoom] != 2 || latest[changedRoom].Seq != 3 {
+			t.Errorf("got %v and %+v, %v", unread, latest, err)
+		}
+		device, err := openRoom(ctx, server)
+		if got := fmt.Sprint(device.Screen()); err != nil || got != "[{1 ann means []} {3 bo says [ann likes]}]" {
+			t.Fatalf("the device shows %s, %v", got, err)
+		}
+
+		for range 2 {
+			must(t, server.Erase(ctx, changedRoom, "ann"))
+		}
+		must(t, device.catchUp(ctx, server))
+		var traces int
+		must(t, d.Open(t).QueryRow("SELECT COUNT(*) FROM messages WHERE (sender IS NOT NULL OR body IS NOT NULL OR edited IS NOT NULL) AND seq <> 3").Scan(&traces))
+		if got := fmt.Sprint(device.Screen()); got != "[{3 bo says []}]" || traces > 0 {
+			t.Errorf("the device shows %s, and %d rows have traces", got, traces)
+		}
+	})
+}
+
+// Four of a user's devices change the same messages. One device follows, others open the room meanwhile and then go offline.
+func TestDevicesConvergeUnderConcurrentChanges(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, d database) {
+		const messages = 10
+		ctx, server := startChanges(t, d)
+		for i := range messages {
+			_, err := server.Send(ctx, changedRoom, fmt.Sprint(i), "ann", "first")
+			must(t, err)
+		}
+		var writers sync.WaitGroup
+		var finished atomic.Int64
+		for w := range uint64(4) {
+			writers.Go(func() {
+				defer finished.Add(1)
+				random := testenv.Rand(*seed, w)
+				for n := range 25 {
+					id, target := fmt.Sprint(w, "/", n), 1+random.Int64N(messages)
+					var err error
+					switch kind := random.IntN(20); {
+					case kind == 0:
+						err = server.Delete(ctx, changedRoom, id, "ann", target)
+					case kind < 6:
+						_, err = server.React(ctx, changedRoom, id, "bo", target, id)
+					default:
+						err = server.Edit(ctx, changedRoom, id, "ann", target, id)
+					}
+					if err != nil && !errors.Is(err, changes.ErrGone) {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		defer writers.Wait()
+		devices := []*syncing{{Device: changes.Device{}}, {Device: changes.Device{}}}
+		for ; finished.Load() < 4; time.Sleep(10 * time.Millisecond) {
+			must(t, devices[0].catchUp(ctx, server))
+			device, err := openRoom(ctx, server)
+			must(t, err)
+			devices = append(devices, device)
+		}
+		fresh, err := openRoom(ctx, server)
+		must(t, err)
+		for i, device := range devices {
+			must(t, device.catchUp(ctx, server))
+			if got, want := device.Screen(), fresh.Screen(); len(want) == 0 || !reflect.DeepEqual(got, want) {
+				t.Fatalf("device %d shows %v, and a new one %v", i, got, want)
+			}
+		}
+	})
+}
