@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -33,7 +34,7 @@ func TestChat(t *testing.T) {
 	functions, err := os.ReadFile("../../client/msglog/postgresql.sql")
 	must(t, err)
 	start := func(t *testing.T, functions, space string, languages []string) *chat {
-		_, err := db.Exec("DROP TABLE IF EXISTS messages;" + functions)
+		_, err := db.Exec("DROP TABLE IF EXISTS messages CASCADE;" + functions)
 		must(t, err)
 		r := &chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: space, room: t.Name()}
 		for _, language := range languages {
@@ -59,15 +60,20 @@ func TestChat(t *testing.T) {
 		})
 	}
 	t.Run("Gateway", func(t *testing.T) {
-		_, err := db.Exec("DROP TABLE IF EXISTS messages;" + string(functions))
+		_, err := db.Exec("DROP TABLE IF EXISTS messages CASCADE;" + string(functions))
 		must(t, err)
 		testGateway(&chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: "uid", room: "1"})
 	})
 	for _, language := range languages() {
 		t.Run("FanOut/"+language, func(t *testing.T) {
-			_, err := db.Exec("DROP TABLE IF EXISTS messages;" + string(functions))
+			_, err := db.Exec("DROP TABLE IF EXISTS messages CASCADE;" + string(functions))
 			must(t, err)
 			testExampleFanOut(&chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: exact}, language)
+		})
+		t.Run("Load/"+language, func(t *testing.T) {
+			_, err := db.Exec("DROP TABLE IF EXISTS messages CASCADE;" + string(functions))
+			must(t, err)
+			testExampleLoad(&chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: exact, room: "load-" + language}, language)
 		})
 	}
 	t.Run("FailsWithoutTheFence", func(t *testing.T) {
@@ -83,6 +89,30 @@ func TestChat(t *testing.T) {
 			t.Errorf("only %d of %d readers missed the late message", len(wrong), len(r.readers))
 		}
 	})
+}
+
+// Two processes load the same lines at once.
+func testExampleLoad(r *chat, language string) {
+	const lines = 1200
+	var input, want strings.Builder
+	for i := range lines {
+		fmt.Fprintf(&input, "m%d text %[1]d\n", i)
+		fmt.Fprintf(&want, "text %d,", i)
+	}
+	loaders := []*chatter{r.start(language, "load"), r.start(language, "load")}
+	for _, p := range loaders {
+		_, err := io.WriteString(p.stdin, input.String())
+		must(r.t, errors.Join(err, p.stdin.Close()))
+	}
+	for _, p := range loaders {
+		testenv.Eventually(r.t, patience, "a number for each line", func() bool { return len(p.printed()) == lines })
+	}
+	var got, numbers string
+	must(r.t, r.db.QueryRow(`SELECT string_agg(convert_from(body, 'UTF8') || ',', '' ORDER BY seq), string_agg(seq::text, ' ' ORDER BY seq)
+		FROM messages WHERE message_id IS NOT NULL`).Scan(&got, &numbers))
+	if got != want.String() || strings.Join(loaders[0].printed(), " ") != numbers || strings.Join(loaders[1].printed(), " ") != numbers {
+		r.t.Errorf("the table has %s under the numbers %s", got, numbers)
+	}
 }
 
 // startChatDatabase returns a direct connection to PostgreSQL, and the port of a PgBouncer in front of it.
@@ -127,7 +157,7 @@ type chat struct {
 type chatter struct {
 	language string
 	cmd      *exec.Cmd
-	stdin    io.Writer
+	stdin    io.WriteCloser
 	relay    *relay
 	// sent has the texts that a writer was given. It prints a number for each.
 	sent []string

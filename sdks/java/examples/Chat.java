@@ -10,24 +10,28 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Properties;
 import java.util.Scanner;
+import java.util.stream.LongStream;
 
 /**
  * A chat on PostgreSQL, whose readers miss no message. docs/use/message-log-sql.md shows how to run it.
  *
  * <pre>
  * Chat.java send SPACE ROOM...    stores each line "ID TEXT" of its input in the rooms, and prints its numbers
+ * Chat.java load SPACE ROOM       stores all those lines in one room, in order and in batches
  * Chat.java follow SPACE ROOM...  prints the rooms' messages
  * </pre>
  */
 public class Chat {
     private static final int TICK_MILLIS = 50;
     private static final int ROOMS_PER_QUERY = 2000; // the functions take at most 5,000
+    private static final int BATCH = 500;
 
     /** Stores a message in each room or inbox. After an exception, call it again with the same ID. */
     static List<Long> send(Connection db, Space space, List<String> rooms, String id, String text) throws Exception {
@@ -66,6 +70,51 @@ public class Chat {
             }
         }
         throw new IllegalStateException(numbers.size() + " rooms are blocked");
+    }
+
+    /** Stores messages in order. After an exception, call it again with the same messages, in any grouping. */
+    static List<Long> sendBatch(Connection db, Space space, String room, List<String> ids, List<byte[]> bodies)
+            throws Exception {
+        try (PreparedStatement append = db.prepareStatement("SELECT * FROM msglog_append_batch(?, ?, ?, ?)")) {
+            append.setArray(1, db.createArrayOf("text", Collections.nCopies(ids.size(), room).toArray()));
+            append.setArray(3, db.createArrayOf("text", ids.toArray()));
+            append.setArray(4, db.createArrayOf("bytea", bodies.toArray(new byte[0][])));
+            long first = 0;
+            for (int tries = 0; tries < 1000; tries++) {
+                if (first == 0) { // A message's ID must not be the request ID of a range.
+                    first = space.alloc(room, ids.size(), null).first();
+                }
+                append.setArray(2, db.createArrayOf("int8", LongStream.range(first, first + ids.size()).boxed().toArray()));
+                List<String> outcomes = new ArrayList<>();
+                List<Long> numbers = new ArrayList<>();
+                for (ResultSet row = append.executeQuery(); row.next();) {
+                    outcomes.add(row.getString("outcome"));
+                    numbers.add(row.getLong("stored_seq"));
+                }
+                if (outcomes.contains("taken")) {
+                    first = 0;
+                } else if (outcomes.contains("wait")) {
+                    Thread.sleep(TICK_MILLIS);
+                } else if (outcomes.contains("conflict")) {
+                    throw new IllegalArgumentException("another message has the ID " + ids.get(outcomes.indexOf("conflict")));
+                } else {
+                    return numbers;
+                }
+            }
+        }
+        throw new IllegalStateException(room + " is blocked");
+    }
+
+    static void load(Connection db, Space space, String room, Scanner input) throws Exception {
+        while (input.hasNext()) {
+            List<String> ids = new ArrayList<>();
+            List<byte[]> bodies = new ArrayList<>();
+            while (ids.size() < BATCH && input.hasNext()) {
+                ids.add(input.next());
+                bodies.add(input.nextLine().strip().getBytes(UTF_8));
+            }
+            sendBatch(db, space, room, ids, bodies).forEach(System.out::println);
+        }
     }
 
     /**
@@ -123,8 +172,8 @@ public class Chat {
     }
 
     public static void main(String[] args) throws Exception {
-        if (args.length < 3 || !args[0].matches("send|follow")) {
-            System.err.println("usage: Chat.java send|follow SPACE ROOM...");
+        if (args.length < 3 || !args[0].matches(args.length == 3 ? "send|follow|load" : "send|follow")) {
+            System.err.println("usage: Chat.java send|follow SPACE ROOM..., or Chat.java load SPACE ROOM");
             System.exit(1);
         }
         List<String> rooms = List.of(args).subList(2, args.length);
@@ -137,6 +186,10 @@ public class Chat {
                 follow(db, space, rooms);
             }
             Scanner input = new Scanner(System.in, UTF_8);
+            if (args[0].equals("load")) {
+                load(db, space, args[2], input);
+                return;
+            }
             while (input.hasNext()) {
                 List<Long> numbers = send(db, space, rooms, input.next(), input.nextLine().strip());
                 System.out.println(String.join(" ", numbers.stream().map(String::valueOf).toList()));

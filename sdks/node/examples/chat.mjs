@@ -1,6 +1,7 @@
 // A chat on PostgreSQL, whose readers miss no message. docs/use/message-log-sql.md shows how to run it.
 //
 //   chat.mjs send SPACE ROOM...    stores each line "ID TEXT" of its input in the rooms, and prints its numbers
+//   chat.mjs load SPACE ROOM       stores all those lines in one room, in order and in batches
 //   chat.mjs follow SPACE ROOM...  prints the rooms' messages
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -9,9 +10,11 @@ import { Client, SeqsvrError } from "seqsvr";
 
 const tickMs = 50;
 const roomsPerQuery = 2000; // the functions take at most 5,000
+const batchSize = 500;
 const [command, spaceName = "", ...rooms] = process.argv.slice(2);
-if (rooms.length === 0 || (command !== "send" && command !== "follow")) {
-  console.error("usage: chat.mjs send|follow SPACE ROOM...");
+const [firstRoom = ""] = rooms;
+if (command === "load" ? rooms.length !== 1 : rooms.length === 0 || (command !== "send" && command !== "follow")) {
+  console.error("usage: chat.mjs send|follow SPACE ROOM..., or chat.mjs load SPACE ROOM");
   process.exit(1);
 }
 const db = new pg.Pool({ allowExitOnIdle: true }); // reads the PG* variables
@@ -53,6 +56,30 @@ async function send(to, id, text) {
     await sleep(tickMs);
   }
   throw new Error(`${numbers.size} rooms are blocked`);
+}
+
+/**
+ * Stores messages in order. After an exception, call it again with the same messages, in any grouping.
+ * @param {string} room
+ * @param {{id: string, text: string}[]} messages
+ * @returns {Promise<string[]>} their numbers
+ */
+async function sendBatch(room, messages) {
+  const ids = messages.map(({ id }) => id);
+  const bodies = messages.map(({ text }) => Buffer.from(text));
+  let first = 0n;
+  for (let tries = 0; tries < 1000; tries++) {
+    // A message's ID must not be the request ID of a range.
+    first ||= (await space.alloc(room, { count: ids.length })).first;
+    const values = [ids.map(() => room), ids.map((_, i) => first + BigInt(i)), ids, bodies];
+    const { rows } = await db.query("SELECT * FROM msglog_append_batch($1, $2, $3, $4)", values);
+    const outcomes = rows.map((row) => row.outcome);
+    if (outcomes.includes("taken")) first = 0n;
+    else if (outcomes.includes("wait")) await sleep(tickMs);
+    else if (!outcomes.includes("conflict")) return rows.map((row) => row.stored_seq);
+    else throw new Error(`another message has the ID ${ids[outcomes.indexOf("conflict")]}`);
+  }
+  throw new Error(`${room} is blocked`);
 }
 
 /** The gateway's loop. As devices come and go, change the cursors, and call the watch's add and remove. */
@@ -103,7 +130,11 @@ async function follow() {
 }
 
 if (command === "follow") await follow();
+const batch = [];
 for await (const line of createInterface({ input: process.stdin })) {
   const [id = "", ...words] = line.split(" ");
-  console.log(...(await send(rooms, id, words.join(" "))));
+  if (command === "send") console.log(...(await send(rooms, id, words.join(" "))));
+  else batch.push({ id, text: words.join(" ") });
+  if (batch.length === batchSize) console.log((await sendBatch(firstRoom, batch.splice(0))).join("\n"));
 }
+if (batch.length > 0) console.log((await sendBatch(firstRoom, batch)).join("\n"));

@@ -1,11 +1,13 @@
 """A chat on PostgreSQL, whose readers miss no message. docs/use/message-log-sql.md shows how to run it.
 
 Usage: chat.py send SPACE ROOM...    stores each line "ID TEXT" of its input in the rooms, and prints its numbers
+       chat.py load SPACE ROOM       stores all those lines in one room, in order and in batches
        chat.py follow SPACE ROOM...  prints the rooms' messages
 """
 
 import asyncio
 import itertools
+import signal
 import sys
 import time
 from dataclasses import dataclass
@@ -16,6 +18,7 @@ import seqsvr
 
 TICK = 0.05
 ROOMS_PER_QUERY = 2000  # the functions take at most 5,000
+BATCH = 500
 
 
 def send(db: psycopg.Connection, space: seqsvr.Space, rooms: list[str], message_id: str, text: str) -> list[int]:
@@ -40,6 +43,26 @@ def send(db: psycopg.Connection, space: seqsvr.Space, rooms: list[str], message_
         time.sleep(TICK)
         numbers |= allocate(space, taken, None)
     raise TimeoutError(f"{len(numbers)} rooms are blocked")
+
+
+def send_batch(db: psycopg.Connection, space: seqsvr.Space, room: str, ids: list[str], texts: list[str]) -> list[int]:
+    """Stores messages in order. After an exception, call it again with the same messages, in any grouping."""
+    first = 0
+    for _ in range(1000):
+        # A message's ID must not be the request ID of a range.
+        first = first or space.alloc(room, len(ids)).first
+        values = ([room] * len(ids), list(range(first, first + len(ids))), ids, [text.encode() for text in texts])
+        rows = db.execute("SELECT outcome, stored_seq FROM msglog_append_batch(%s, %s::bigint[], %s, %s)", values).fetchall()
+        outcomes = [outcome for outcome, _ in rows]
+        if "taken" in outcomes:
+            first = 0
+        elif "wait" in outcomes:
+            time.sleep(TICK)
+        elif "conflict" in outcomes:
+            raise ValueError(f"another message has the ID {ids[outcomes.index('conflict')]}")
+        else:
+            return [seq for _, seq in rows]
+    raise TimeoutError(f"{room} is blocked")
 
 
 def allocate(space: seqsvr.Space, rooms: list[str], request_id: str | None) -> dict[str, int]:
@@ -107,15 +130,26 @@ def run_sender(space: str, rooms: list[str]) -> None:
             print(*send(db, client.space(space), rooms, message_id, text), flush=True)
 
 
+def run_loader(space: str, room: str) -> None:
+    with psycopg.connect(autocommit=True, prepare_threshold=None) as db, seqsvr.Client() as client:
+        while lines := [line.rstrip("\r\n").partition(" ") for line in itertools.islice(sys.stdin, BATCH)]:
+            numbers = send_batch(db, client.space(space), room, [line[0] for line in lines], [line[2] for line in lines])
+            print(*numbers, sep="\n", flush=True)
+
+
 async def run_gateway(space: str, rooms: list[str]) -> None:
     async with await psycopg.AsyncConnection.connect(autocommit=True, prepare_threshold=None) as db, seqsvr.AsyncClient() as client:
         await follow(db, client.space(space), rooms)
 
 
 if __name__ == "__main__":
+    # psycopg answers Ctrl-C by cancelling its call. A commit would then stop waiting for the standby, and show its rows.
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
     match sys.argv[1:]:
         case ["send", space, room, *more]:
             run_sender(space, [room, *more])
+        case ["load", space, room]:
+            run_loader(space, room)
         case ["follow", space, room, *more]:
             asyncio.run(run_gateway(space, [room, *more]))
         case _:
