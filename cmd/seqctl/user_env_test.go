@@ -28,7 +28,7 @@ func TestUserAddWritesAPrivateEnvironmentFile(t *testing.T) {
 	args := []string{"user", "add", "app", "--role", "allocate", "--env", path}
 	code, out, errs := ctl(s.addr, args...)
 	text, err := os.ReadFile(path)
-	match := regexp.MustCompile(`^SEQ_URLS=http://\[::1\]:7180,http://b:7180\nSEQ_SERVER=\[::1\]:7100,b:7100\nSEQ_TOKEN=(seq_\w+)\nSEQ_CLUSTER_ID=1234\n$`).FindSubmatch(text)
+	match := regexp.MustCompile(`^SEQ_URLS=http://\[::1\]:7180,http://b:7180\nSEQ_SERVER=10.0.0.3:7100,\[::1\]:7100,b:7100\nSEQ_TOKEN=(seq_\w+)\nSEQ_CLUSTER_ID=1234\n$`).FindSubmatch(text)
 	if code != 0 || err != nil || match == nil || strings.Contains(out+errs, string(match[1])) {
 		t.Fatalf("exit %d, %q, %q; the file has %q, %v", code, out, errs, text, err)
 	}
