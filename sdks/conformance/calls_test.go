@@ -217,13 +217,13 @@ func testUids(s session) {
 func testRepeatedKey(s session) {
 	a, b := s.key("a"), s.key("b")
 	s.refused(s.call("alloc_many", fields{"keys": []string{a, b, a}, "request_id": "batch"}), "invalid_argument", "appears twice")
-	s.want("alloc_many", fields{"keys": []string{a, b}, "request_id": "batch"}, `[{"first":"1"},{"first":"1"}]`)
-	s.want("alloc_many", fields{"keys": []string{a, b, a}}, `[{"first":"2"},{"first":"2"},{"first":"3"}]`)
+	s.want("alloc_many", fields{"keys": []string{a, b}, "request_id": "batch"}, `[{"ok":{"first":"1"}},{"ok":{"first":"1"}}]`)
+	s.want("alloc_many", fields{"keys": []string{a, b, a}}, `[{"ok":{"first":"2"}},{"ok":{"first":"2"}},{"ok":{"first":"3"}}]`)
 }
 
 // testPaddedUid is no part of testCalls, because servers of 0.4.0 accept such a uid.
 func testPaddedUid(s session) {
-	s.refused(s.in("uid").call("alloc", fields{"key": "042"}), "invalid_argument", "leading zeros")
+	s.refused(s.in("uid").call("current", fields{"key": "042"}), "invalid_argument", "leading zeros")
 }
 
 func testRefusals(s session) {

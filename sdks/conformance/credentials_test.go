@@ -32,7 +32,8 @@ func testCredentials(t *testing.T, c *testCluster, drivers []*driver) {
 	concatenate(t, bothCAs, other.ca(), c.ca())
 	id := c.id()
 	forEach(t, "ClusterID", drivers, func(t *testing.T, d *driver) {
-		s := d.open(t, c.options().with(fields{"cluster_id": "1234"}))
+		// An attempt that a busy machine makes overdue would count as one that may have allocated.
+		s := d.open(t, c.options().with(fields{"cluster_id": "1234", "attempt_timeout_ms": 60_000}))
 		key := s.key("a")
 		s.refused(s.call("alloc", fields{"key": key}), "wrong_cluster", "")
 		// A client starts at a random address, so several are needed to meet the other cluster.
