@@ -38,7 +38,7 @@ func figuresOf(rows [][]string) (figures []string) {
 
 func TestREADMEsQuoteThePerformancePage(t *testing.T) {
 	rows := firstTable(t, "README.md", "Performance")
-	figures, page := figuresOf(rows), read(t, "docs/reference/performance.md")
+	figures, page := figuresOf(rows), strings.ReplaceAll(read(t, "docs/reference/performance.md"), "**", "")
 	if len(figures) < 2*(len(rows)-1) {
 		t.Errorf("the table %q has only the figures %q", rows, figures)
 	}

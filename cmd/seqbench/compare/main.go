@@ -55,7 +55,7 @@ func command() *cobra.Command {
 func comparisonCommand(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench-compare",
-		Short: "Benchmark seqsvr against Redis, MariaDB segments, NATS, etcd and PostgreSQL on this machine",
+		Short: "Benchmark seqsvr against Redis, MariaDB segments, etcd and PostgreSQL on this machine",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.runs(steadyWorkload) && !cmd.Flags().Changed("systems") {

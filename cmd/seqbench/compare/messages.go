@@ -23,12 +23,15 @@ const (
 	// A fan-out goes to one of fanOutGroups groups, each with fanOutSize of the first fanOutInboxes rooms.
 	fanOutGroups, fanOutSize, fanOutInboxes = 200, 50, 2000
 
+	// batchSize is how many messages of one room a consumer stores in one call.
+	batchSize = 500
+
 	// messageTimeout limits a call, and also the time in which a failed call is repeated. It is longer than
 	// callTimeout, because a counter row's writers queue for seconds.
 	messageTimeout = time.Minute
 )
 
-// A roomChooser returns the indexes of the next message's rooms.
+// A roomChooser returns the indexes of the next message's rooms. If a room is repeated, each index is a message of its own.
 type roomChooser func() []int
 
 // A messageLoad decides where messages go.
@@ -51,6 +54,9 @@ var (
 	fanOutLoad = messageLoad{"fan-out", "Fan-outs", func(random *mathrand.Rand) roomChooser {
 		return func() []int { return fanOutMembers()[random.IntN(fanOutGroups)] }
 	}}
+	batchLoad = messageLoad{"batches", "Ordered batches in one room", func(*mathrand.Rand) roomChooser {
+		return func() []int { return make([]int, batchSize) }
+	}}
 	messageLoads = []messageLoad{quietLoad, chatLoad, busyLoad, fanOutLoad}
 )
 
@@ -72,14 +78,15 @@ type application struct {
 
 var (
 	loneWriter   = application{"lone", 1, 1, []messageLoad{quietLoad}}
+	consumer     = application{"consumer", 1, 4, []messageLoad{batchLoad}}
 	fewServers   = application{"few", 4, 16, messageLoads}
 	manyServers  = application{"many", 32, 8, messageLoads}
-	applications = []application{loneWriter, fewServers, manyServers}
+	applications = []application{loneWriter, consumer, fewServers, manyServers}
 )
 
 // writers returns how many writers the application's servers have in all.
 func (a application) writers(o *options) int {
-	if a.name == loneWriter.name {
+	if a.servers == 1 {
 		return 1
 	}
 	return o.callers
@@ -220,7 +227,11 @@ func (r *messageRun) write(ctx context.Context, send messageSender, choose roomC
 	for {
 		var m sentMessage
 		id := rand.Text()
-		for _, room := range choose() {
+		rooms := choose()
+		for i, room := range rooms {
+			if i > 0 && room == rooms[0] {
+				id = rand.Text()
+			}
 			m.rows = append(m.rows, messageRow{roomName(r.prefix, room), id})
 		}
 		m.numbers, m.began = make([]uint64, len(m.rows)), time.Now()
@@ -275,7 +286,11 @@ func summarizeMessages(sent []sentMessage, from, until meters) (sample, error) {
 	for _, m := range sent {
 		repeated += len(m.failures)
 		if !m.ended.Before(from.at) && m.ended.Before(until.at) {
-			latencies = append(latencies, m.ended.Sub(m.began))
+			messages := 1
+			if isBatch(m.rows) {
+				messages = len(m.rows)
+			}
+			latencies = append(latencies, slices.Repeat([]time.Duration{m.ended.Sub(m.began)}, messages)...)
 		}
 	}
 	if len(latencies) == 0 {

@@ -18,7 +18,11 @@ import (
 // A messageRow is a message in one room.
 type messageRow struct{ room, id string }
 
-// A messageSender stores one message, which has a row for each of its rooms, and returns the rows' numbers.
+// isBatch reports whether rows are several messages of one room, instead of one message.
+func isBatch(rows []messageRow) bool { return len(rows) > 1 && rows[0].room == rows[1].room }
+
+// A messageSender stores one message, which has a row for each of its rooms, or a batch, and
+// returns the rows' numbers.
 // It is called concurrently.
 type messageSender = func(rows []messageRow, numbers []uint64) error
 
@@ -131,13 +135,24 @@ func newLogSender(ctx context.Context, server appServer) (messageSender, error) 
 			numbers[0] = uint64(receipt.Seq)
 			return err
 		}
-		rooms, _ := columnsOf(rows)
-		receipts, err := log.AppendMany(ctx, rooms, rows[0].id, messageBody)
+		receipts, err := appendRows(ctx, log, rows)
 		for i, receipt := range receipts {
 			numbers[i] = uint64(receipt.Seq)
 		}
 		return err
 	}, err
+}
+
+func appendRows(ctx context.Context, log *msglog.Log, rows []messageRow) ([]msglog.Receipt, error) {
+	if !isBatch(rows) {
+		rooms, _ := columnsOf(rows)
+		return log.AppendMany(ctx, rooms, rows[0].id, messageBody)
+	}
+	entries := make([]msglog.Entry, len(rows))
+	for i, row := range rows {
+		entries[i] = msglog.Entry{Conversation: row.room, ID: row.id, Body: messageBody}
+	}
+	return log.AppendBatch(ctx, entries)
 }
 
 // These are the rules of docs/use/message-log-sql.md.
@@ -159,6 +174,9 @@ func newFunctionSender(ctx context.Context, server appServer) (messageSender, er
 	return func(rows []messageRow, numbers []uint64) error {
 		ctx, cancel := context.WithTimeout(ctx, messageTimeout)
 		defer cancel()
+		if isBatch(rows) {
+			return s.sendBatch(ctx, rows, numbers)
+		}
 		rooms, _ := columnsOf(rows)
 		// Fan-outs need no limit, because they are spread over so many inboxes.
 		if len(rooms) == 1 {
@@ -218,6 +236,24 @@ func (s *functionSender) send(ctx context.Context, rooms []string, id string, nu
 			return err
 		}
 	}
+}
+
+// sendBatch makes one attempt. A lone consumer never has to wait, and its caller repeats a failed call.
+func (s *functionSender) sendBatch(ctx context.Context, rows []messageRow, numbers []uint64) error {
+	rooms, ids := columnsOf(rows)
+	request := requestsFor(rooms[:1])[0]
+	allocated, err := s.sdk.AllocN(ctx, request.Key, int64(len(rows)))
+	if err != nil {
+		return err
+	}
+	seqs := make([]int64, len(rows))
+	for i := range seqs {
+		seqs[i] = allocated.First + int64(i)
+	}
+	args := []any{rooms, seqs, ids, slices.Repeat([][]byte{messageBody}, len(rows))}
+	var number uint64 // A message that is not stored has NULL, which fails the scan.
+	stored := numbers[:0]
+	return eachRow(ctx, s.db, `SELECT stored_seq FROM msglog_append_batch($1, $2, $3, $4)`, args, []any{&number}, func() { stored = append(stored, number) })
 }
 
 // allocate puts a new number for each of the rooms into numbers.

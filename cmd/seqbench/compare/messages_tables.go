@@ -30,8 +30,11 @@ func (r *results) messageTable(of []application, cell func(sample) string) strin
 				}
 			}
 			title := fmt.Sprintf("%s, %d servers", l.title, a.servers)
-			if a.name == loneWriter.name {
+			switch a.name {
+			case loneWriter.name:
 				title = "A lone writer"
+			case consumer.name:
+				title = l.title
 			}
 			tableRow(&b, title, cells...)
 		}
@@ -41,7 +44,7 @@ func (r *results) messageTable(of []application, cell func(sample) string) strin
 
 // MessageRateTable has the stored messages per second.
 func (r *results) MessageRateTable() string {
-	return r.messageTable([]application{fewServers, manyServers}, func(m sample) string { return figure(m.PerSecond) })
+	return r.messageTable([]application{fewServers, manyServers, consumer}, func(m sample) string { return figure(m.PerSecond) })
 }
 
 // MessageLatencyTable has the median and p99 of the latency.
@@ -51,7 +54,7 @@ func (r *results) MessageLatencyTable() string {
 
 // MessageCPUTable has the CPU time per message of the primary, and of all servers.
 func (r *results) MessageCPUTable() string {
-	return r.messageTable([]application{fewServers, manyServers}, func(m sample) string {
+	return r.messageTable([]application{fewServers, manyServers, consumer}, func(m sample) string {
 		return figure(m.DatabaseCPU) + " (" + figure(m.CPU) + ")"
 	})
 }

@@ -28,8 +28,8 @@ type part struct {
 	flags, trialFlags string
 }
 
-// The parts must fit into 40 minutes on two cores. They leave out NATS, whose failure timeout is fixed,
-// and those with ten million keys leave out the systems that take longest to fill.
+// The parts must fit into 40 minutes on two cores. Those with ten million keys leave out the systems
+// that take longest to fill.
 var parts = []part{
 	{
 		"inboxes", []string{"seqsvr", "redis-wait", "redis-async", "segments"},

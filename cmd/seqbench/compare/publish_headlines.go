@@ -14,6 +14,19 @@ const (
 // the alternatives that do the same work.
 type headline struct{ English, Chinese string }
 
+// productOf names an alternative in the READMEs without its settings, which the performance page has.
+func productOf(s *systemResults) headline {
+	switch {
+	case s.Name == "counter-row":
+		return headline{"counter row", "计数行"}
+	case s.Name == "counter-shared":
+		return headline{"shared statements", "合并语句"}
+	case strings.HasPrefix(s.Name, "redis"):
+		return headline{"Redis", "Redis"}
+	}
+	return headline{s.Title, s.Title}
+}
+
 // headlineOf takes one figure from each of the systems.
 func (r *results) headlineOf(cell func(*systemResults) string, own string, peers ...string) headline {
 	var english, translated []string
@@ -23,8 +36,8 @@ func (r *results) headlineOf(cell func(*systemResults) string, own string, peers
 			continue
 		}
 		product := productOf(peer)
-		english = append(english, product.english+" "+cell(peer))
-		translated = append(translated, product.chinese+" "+cell(peer))
+		english = append(english, product.English+" "+cell(peer))
+		translated = append(translated, product.Chinese+" "+cell(peer))
 	}
 	first := cell(r.system(own)) + " | "
 	return headline{first + strings.Join(english, "<br>"), chinese.Replace(first + strings.Join(translated, "<br>"))}
@@ -50,6 +63,7 @@ func (f *figures) Headlines() map[string]headline {
 	return map[string]headline{
 		"StoredChatMany": stored(manyServers, chatLoad),
 		"StoredChat":     stored(fewServers, chatLoad),
+		"StoredBusy":     stored(fewServers, busyLoad),
 		"StoredQuiet":    stored(fewServers, quietLoad),
 		"Undeclared":     f.Kills.headlineOf(undeclared, "seqsvr-exact", "redis-wait", "etcd"),
 		"ExactFleet":     f.Fleet.headlineOf(rate("users-ids"), "seqsvr-exact", "redis-wait"),

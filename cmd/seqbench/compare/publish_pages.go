@@ -23,7 +23,9 @@ const (
 //go:embed templates
 var templateFiles embed.FS
 
-var templates = template.Must(template.New("").Funcs(template.FuncMap{"commas": commas}).ParseFS(templateFiles, "templates/*"))
+var templates = template.Must(template.New("").Funcs(template.FuncMap{
+	"commas": commas, "bestOfRows": bestOfRows, "bestOfColumns": bestOfColumns,
+}).ParseFS(templateFiles, "templates/*"))
 
 type renderedFile struct{ path, text string }
 

@@ -130,8 +130,8 @@ func TestPublishedHeadlinesCompareWithThePeerThatDoesTheSameWork(t *testing.T) {
 	}
 	for path, own := range map[string][]string{
 		"README.md": append(headlines, "# Top\n\n## Performance\n\n| Measurement", "| 3,300 | counter row 2,200<br>shared statements 4,400 |",
-			"these cases: storing in quiet rooms (shared statements); ", ").\n\n## Limits\n"),
-		"docs/README.zh-CN.md":     append(headlines, "| 3,300 | 计数行 2,200<br>合并语句 4,400 |", "）。\n\n## 限制\n"),
+			"repeated numbers.\n\n## Limits\n"),
+		"docs/README.zh-CN.md":     append(headlines, "| 3,300 | 计数行 2,200<br>合并语句 4,400 |", "更合适。\n\n## 限制\n"),
 		"dist/surge/comparison.md": {"| seqsvr, exact space | 5,000 | 1,250 |"},
 		surgePath:                  {"WAIT: 100% is 8,000 a second"},
 		pagePath: {
@@ -140,7 +140,7 @@ func TestPublishedHeadlinesCompareWithThePeerThatDoesTheSameWork(t *testing.T) {
 			"| 2 | 3 | 5 | 4 | 3.00 s", "| Go | 15,200 |\n\n", "| seqsvr, exact space | 6.0 | 6.4 | 50.0 | 5.0 | 2.0 | 300 |",
 		},
 	} {
-		text := contents(t, root, path)
+		text := strings.ReplaceAll(contents(t, root, path), "**", "")
 		for _, want := range own {
 			if !strings.Contains(text, want) || strings.Contains(text, "\nold\n") {
 				t.Errorf("%s: want %q and no old text in:\n%s", path, want, text)
@@ -288,7 +288,7 @@ func TestOneLateRoundOfThreeLeavesTheMedianLatency(t *testing.T) {
 
 func TestBadPublishFlagsAreUsageErrors(t *testing.T) {
 	root := measuredRepository(t, func(string, *results) {})
-	for _, args := range []string{"--parts=all", "--without=nats", "--without=seqsvr --trial", "--root=" + filepath.Join(root, "dist")} {
+	for _, args := range []string{"--parts=all", "--without=etcd", "--without=seqsvr --trial", "--root=" + filepath.Join(root, "dist")} {
 		flag, _, _ := strings.Cut(args, "=")
 		if code, stderr := publishFrom(t, root, strings.Fields(args)...); code != cli.ExitUsage || !strings.Contains(stderr, flag) {
 			t.Errorf("%s: exit %d: %s", args, code, stderr)

@@ -27,7 +27,7 @@ const (
 )
 
 // steadySystems have a bulk path and settings for a long run.
-var steadySystems = []string{"seqsvr", "seqsvr-exact", "redis-wait", "nats", "etcd", "postgres"}
+var steadySystems = []string{"seqsvr", "seqsvr-exact", "redis-wait", "etcd", "postgres"}
 
 type steadyOptions struct {
 	names, flushes, snapshots     int

@@ -130,15 +130,15 @@ func TestEmptyRoundsGiveTheMeanRateAndTheMedianP99(t *testing.T) {
 }
 
 func TestSteadyTablesKeepThePartsThatWereMeasured(t *testing.T) {
-	r := newResults(&options{systems: []string{"seqsvr", "nats", "etcd"}, workloads: []string{steadyWorkload}, steady: steadyOptions{names: 1000}})
+	r := newResults(&options{systems: []string{"seqsvr", "etcd", "postgres"}, workloads: []string{steadyWorkload}, steady: steadyOptions{names: 1000}})
 	r.Systems[0].Steady = &steadyResult{EmptyRate: 4000, FullRate: 3000, FullSeconds: 120, EmptyP99: 10, FullP99: 15, Store: &storeResult{2, 1, 5000, 4600, 7}}
 	r.Systems[1].Steady = &steadyResult{EmptyRate: 900}
 	text := r.markdown()
 	for _, want := range []string{
 		"| seqsvr | 4,000 | 3,000 | 0.75 | 120 | 10.0 | 15.0 | 1.50 |",
 		"| seqsvr | 2 | 1 | 5,000 | 4,600 | 7.0 |",
-		"| NATS JetStream | 900 | not measured | not measured |",
-		"| etcd | not measured |",
+		"| etcd | 900 | not measured | not measured |",
+		"| PostgreSQL, 1 standby | not measured |",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)

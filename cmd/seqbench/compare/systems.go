@@ -44,7 +44,6 @@ var systems = []system{
 	{"seqsvr-tls", "seqsvr, TLS", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvrTLS, nil},
 	{"redis-wait", "Redis, 2 replicas, WAIT", true, faultFailover, []string{"redis-server"}, startRedisReplicated, nil},
 	{"redis-async", "Redis, 2 replicas, async", true, faultFailover, []string{"redis-server"}, startRedisAsync, nil},
-	{"nats", "NATS JetStream", true, faultFailover, []string{"nats-server"}, startNATS, nil},
 	{"etcd", "etcd", true, faultFailover, []string{"etcd"}, startEtcd, nil},
 	{"postgres", "PostgreSQL, 1 standby", true, faultNone, []string{"postgres", "initdb"}, startPostgres, nil},
 	{"redis", "Redis, unsynced", false, faultRestart, []string{"redis-server"}, startRedisUnsynced, nil},
