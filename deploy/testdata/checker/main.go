@@ -1,4 +1,4 @@
-// The checker is the client pod of scripts/check-kubernetes. It takes numbers in an ordinary and an exact space until
+// The checker is the client pod of scripts/check-kubernetes. It takes numbers in the spaces conv and chat until
 // it is killed, and prints one line for each event:
 //
 //	round N    every key has had its Nth call
@@ -10,6 +10,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -21,18 +22,23 @@ import (
 // keysPerSpace is enough for every node and every Set to own some keys.
 const keysPerSpace = 24
 
-func main() {
-	c, err := client.Dial(context.Background(), []string{os.Getenv("SEQ_SERVER")},
+func dial() (*client.Client, error) {
+	return client.Dial(context.Background(), []string{os.Getenv("SEQ_SERVER")},
 		client.WithCAFile(os.Getenv("SEQ_CA")), client.WithToken(os.Getenv("SEQ_TOKEN")), client.WithBudget(10*time.Second))
+}
+
+func main() {
+	c, err := dial()
 	if err != nil {
 		log.Fatal(err)
 	}
+	app := &application{c}
 	last := map[client.Key]int64{}
 	for round := 1; ; round++ {
 		for _, space := range []string{"conv", "chat"} {
 			for i := range keysPerSpace {
 				key := client.Name(space, fmt.Sprint("room-", i))
-				result := take(c, key)
+				result := app.take(key)
 				switch before, gap := last[key], result.Discontinuity; {
 				case result.First == before+1:
 				case result.First > before && gap != nil && gap.From <= before+1 && gap.To == result.First-1:
@@ -48,16 +54,26 @@ func main() {
 	}
 }
 
+// application holds the current client.
+type application struct{ client *client.Client }
+
 // take repeats a call until it succeeds. The request ID keeps a lost reply from skipping a number.
-func take(c *client.Client, key client.Key) client.Result {
+func (a *application) take(key client.Key) client.Result {
 	var id [16]byte
 	_, _ = rand.Read(id[:])
 	for {
-		result, err := c.Alloc(context.Background(), key, client.WithRequestID(id))
+		result, err := a.client.Alloc(context.Background(), key, client.WithRequestID(id))
 		if err == nil {
 			return result
 		}
 		fmt.Println("retry after:", err)
+		// A client never follows a rebuilt cluster. Dialing again stands for the restart that its operator does.
+		if errors.Is(err, client.ErrWrongCluster) {
+			if next, err := dial(); err == nil {
+				_ = a.client.Close()
+				a.client = next
+			}
+		}
 		<-time.After(time.Second)
 	}
 }
