@@ -84,7 +84,7 @@ func TestDisconnectedNodeStopsServingBeforeItsKeysAreReassigned(t *testing.T) {
 		a.net.Cut(true)
 		var silent time.Time
 		for {
-			if _, err := a.AllocOne(context.Background(), uid(1), 1, nil); err != nil {
+			if _, err := a.Local().AllocOne(context.Background(), uid(1), 1, nil); err != nil {
 				silent = time.Now()
 				break
 			}
@@ -112,7 +112,7 @@ func TestAllocFailsIfLeaseExpiresWhileWaiting(t *testing.T) {
 		done := make(chan error, 1)
 		r.store.SetReady(false)
 		go func() {
-			_, err := a.AllocOne(context.Background(), uid(1), 1, nil)
+			_, err := a.Local().AllocOne(context.Background(), uid(1), 1, nil)
 			done <- err
 		}()
 		time.Sleep(10 * time.Millisecond)
@@ -215,7 +215,7 @@ func TestCounterReachesButNeverExceedsMaxSeq(t *testing.T) {
 		if res := a.take(t, uid(1), 140); res.First != terms.MaxSeq-149 || res.HoleFrom != 1 || res.HoleTo != terms.MaxSeq-150 {
 			t.Fatalf("got %+v", res)
 		}
-		if _, err := a.AllocOne(context.Background(), uid(1), 11, nil); !errors.Is(err, sections.ErrExhausted) {
+		if _, err := a.Local().AllocOne(context.Background(), uid(1), 11, nil); !errors.Is(err, sections.ErrExhausted) {
 			t.Errorf("11 of the last 10: %v", err)
 		}
 		for want := terms.MaxSeq - 9; want <= terms.MaxSeq; want++ {
@@ -240,7 +240,7 @@ func TestGapIsReportedOnceWithFirstNumberAfterIt(t *testing.T) {
 		// The first caller times out before the reservation completes.
 		ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 		defer cancel()
-		if _, err := b.AllocOne(ctx, uid(1), 1, nil); err == nil {
+		if _, err := b.Local().AllocOne(ctx, uid(1), 1, nil); err == nil {
 			t.Fatal("served cold within a millisecond")
 		}
 		settle()
@@ -290,7 +290,7 @@ func TestLargeRequestIsNotStarvedBySmallOnes(t *testing.T) {
 				case <-stop:
 					return
 				case <-time.After(100 * time.Microsecond):
-					if _, err := a.AllocOne(context.Background(), uid(1), 1, nil); err != nil {
+					if _, err := a.Local().AllocOne(context.Background(), uid(1), 1, nil); err != nil {
 						t.Error(err)
 						return
 					}
@@ -299,7 +299,7 @@ func TestLargeRequestIsNotStarvedBySmallOnes(t *testing.T) {
 		})
 		start := time.Now()
 		for range 5 {
-			if _, err := a.AllocOne(context.Background(), uid(1), 300, nil); err != nil {
+			if _, err := a.Local().AllocOne(context.Background(), uid(1), 300, nil); err != nil {
 				t.Error(err)
 			}
 		}

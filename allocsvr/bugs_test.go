@@ -20,7 +20,7 @@ type duplicateCounter struct {
 // allocFromAny allocates one number from the first node that serves the key, and records it.
 func (l *duplicateCounter) allocFromAny(k terms.Key, nodes ...*node) bool {
 	for _, n := range nodes {
-		res, err := n.AllocOne(context.Background(), k, 1, nil)
+		res, err := n.Local().AllocOne(context.Background(), k, 1, nil)
 		if err != nil {
 			continue
 		}
@@ -150,7 +150,7 @@ func TestIgnoringLeaseBreaksOrdering(t *testing.T) {
 			a.net.Cut(true)
 			time.Sleep(3 * time.Second)
 			newer := b.take(t, uid(1), 1)
-			older, err := a.AllocOne(context.Background(), uid(1), 1, nil)
+			older, err := a.Local().AllocOne(context.Background(), uid(1), 1, nil)
 			if outOfOrder := err == nil && older.First < newer.First; outOfOrder != broken {
 				t.Errorf("lease ignored: %v; got %+v, %v after %+v", broken, older, err, newer)
 			}

@@ -38,7 +38,7 @@ func TestBulkWorkShrinksWhileCallersWait(t *testing.T) {
 				defer cancel()
 				go func() {
 					for u := uint64(keys); notify.Pause(ctx, 500*time.Millisecond); u++ {
-						_, _ = a.AllocOne(ctx, uid(u), 1, nil)
+						_, _ = a.Local().AllocOne(ctx, uid(u), 1, nil)
 					}
 				}()
 				job.run(t, a)

@@ -35,7 +35,7 @@ func TestKeyAtMaximumValueDoesNotFailOtherWaitingKeys(t *testing.T) {
 				for i := range asks {
 					asks[i] = Ask{Key: uidOf(n*each + uint64(i)), N: 1}
 				}
-				a.AllocEach(context.Background(), asks, 5*time.Second)
+				a.Local().AllocEach(context.Background(), asks, 5*time.Second)
 				wrong := 0
 				for i := range asks {
 					ended := (n*each+uint64(i))%3 == 0

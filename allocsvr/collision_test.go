@@ -51,7 +51,7 @@ func TestCollidingNamesKeepSeparateCounters(t *testing.T) {
 		settle()
 		y.take(t, a)
 		for i, k := range collidingKeys() {
-			res, err := a.AllocOne(context.Background(), k, 2, rid(1)) // All three keys use the same request ID.
+			res, err := a.Local().AllocOne(context.Background(), k, 2, rid(1)) // All three keys use the same request ID.
 			if err != nil || res.Replayed || res.First != y[i]+1 {
 				t.Fatalf("twin %d: %+v, %v", i, res, err)
 			}
@@ -81,7 +81,7 @@ func TestCollidingNamesKeepSeparateCounters(t *testing.T) {
 		settle()
 		y.take(t, b)
 		for i, k := range collidingKeys() {
-			if res, err := b.AllocOne(context.Background(), k, 2, rid(1)); err != nil || !res.Replayed || res.First >= y[i] {
+			if res, err := b.Local().AllocOne(context.Background(), k, 2, rid(1)); err != nil || !res.Replayed || res.First >= y[i] {
 				t.Errorf("twin %d, by its first id: %+v, %v", i, res, err)
 			}
 		}

@@ -196,7 +196,7 @@ func TestHandoverOfManySectionsNeedsFewStoreRoundTrips(t *testing.T) {
 			}
 			key, began := uid(uint64(i%sections)<<8), time.Now()
 			for n := 0; ; n++ {
-				if _, err := nodes[n%2].AllocOne(context.Background(), key, 1, nil); err == nil {
+				if _, err := nodes[n%2].Local().AllocOne(context.Background(), key, 1, nil); err == nil {
 					break
 				}
 				time.Sleep(100 * time.Microsecond)
@@ -227,7 +227,7 @@ func BenchmarkAllocOneWarm(b *testing.B) {
 		for pb.Next() {
 			i++
 			k.Hi = i % 1000
-			if _, err := nodes[0].AllocOne(context.Background(), k, 1, nil); err != nil {
+			if _, err := nodes[0].Local().AllocOne(context.Background(), k, 1, nil); err != nil {
 				b.Fatal(err)
 			}
 		}

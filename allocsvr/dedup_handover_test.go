@@ -138,14 +138,14 @@ func TestRetryAfterHandoverReportsSameGapAsOriginalReply(t *testing.T) {
 		b, c := r.boot("b1"), r.boot("c1")
 		r.store.Assign("b1")
 		settle()
-		want, err := b.AllocOne(context.Background(), uid(1), 2, rid(1))
+		want, err := b.Local().AllocOne(context.Background(), uid(1), 2, rid(1))
 		if err != nil || want.HoleTo != 100 {
 			t.Fatal(want, err)
 		}
 		r.store.Move("c1", allSections...)
 		settle()
 		want.Replayed = true
-		if again, err := c.AllocOne(context.Background(), uid(1), 2, rid(1)); err != nil || again != want {
+		if again, err := c.Local().AllocOne(context.Background(), uid(1), 2, rid(1)); err != nil || again != want {
 			t.Errorf("again: %+v, %v; want %+v", again, err, want)
 		}
 	})

@@ -18,7 +18,7 @@ func TestRequestIDRetentionIsPerSpace(t *testing.T) {
 		conv, _ := terms.DefaultSpaces()[1].NameKey("c")
 		replayed := func(k terms.Key) bool {
 			t.Helper()
-			res, err := a.AllocOne(context.Background(), k, 1, rid(1))
+			res, err := a.Local().AllocOne(context.Background(), k, 1, rid(1))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -163,7 +163,7 @@ func TestStormOfReadsLeavesRoomForAllocations(t *testing.T) {
 		a.net.SetDelay(20 * time.Millisecond)
 		var readers sync.WaitGroup
 		for range 20 {
-			readers.Go(func() { a.CurrentOne(r.t.Context(), uid(1)) })
+			readers.Go(func() { a.currentOne(r.t.Context(), uid(1)) })
 		}
 		time.Sleep(time.Millisecond)
 		a.wantNext(r.t, uid(2), 1)

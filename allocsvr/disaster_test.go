@@ -145,7 +145,7 @@ func (r *rig) wantSetClosed(nodes ...*node) {
 	if f := r.nodes[owner].wantFailure(r.t, uid(1), seqpb.Code_CODE_NOT_READY); !strings.Contains(f.Message, "old copy") {
 		r.t.Errorf("%s does not say why: %s", owner, f.Message)
 	}
-	if v, err := r.nodes[owner].CurrentOne(context.Background(), uid(1)); !strings.Contains(fmt.Sprint(err), "old copy") {
+	if v, err := r.nodes[owner].currentOne(context.Background(), uid(1)); !strings.Contains(fmt.Sprint(err), "old copy") {
 		r.t.Errorf("%s reads %d, %v", owner, v, err)
 	}
 }
@@ -234,7 +234,7 @@ func TestNodeWithOldKeysRefusesToJoinRecreatedCluster(t *testing.T) {
 					n = r.boot("a")
 				}
 				time.Sleep(6 * time.Second)
-				if res, err := n.AllocOne(context.Background(), uid(1), 1, nil); err == nil {
+				if res, err := n.Local().AllocOne(context.Background(), uid(1), 1, nil); err == nil {
 					t.Fatalf("%+v", res)
 				}
 				select {
@@ -259,7 +259,7 @@ func TestNodeDoesNotServeWhenStoresHaveDifferentBootstrapIDs(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		r.store.Found("store-2", "another")
 		n := r.boot("a")
-		if _, err := n.AllocOne(context.Background(), uid(1), 1, nil); err == nil {
+		if _, err := n.Local().AllocOne(context.Background(), uid(1), 1, nil); err == nil {
 			t.Fatal("it serves")
 		}
 		if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "different bootstrap IDs") {
@@ -271,7 +271,7 @@ func TestNodeDoesNotServeWhenStoresHaveDifferentBootstrapIDs(t *testing.T) {
 		// A running node also detects the mismatch.
 		r.store.Found("store-2", "another")
 		time.Sleep(6 * time.Second)
-		if _, err := n.AllocOne(context.Background(), uid(1), 1, nil); err == nil {
+		if _, err := n.Local().AllocOne(context.Background(), uid(1), 1, nil); err == nil {
 			t.Fatal("it serves on")
 		}
 	})

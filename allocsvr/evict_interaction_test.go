@@ -105,7 +105,7 @@ func TestCanceledMigrationsAndEvictionsCauseNoGapsOrDuplicates(t *testing.T) {
 			next := map[uint64]terms.Seq{}
 			for i := range uint64(1500) {
 				u := i * i % 37 << 6
-				res, err := a.AllocOne(context.Background(), uid(u), 1+uint32(i%3), nil)
+				res, err := a.Local().AllocOne(context.Background(), uid(u), 1+uint32(i%3), nil)
 				if err != nil || res.First != next[u]+1 || res.HoleTo != 0 {
 					t.Errorf("uid %d: %+v, %v after %d", u, res, err, next[u])
 					return

@@ -282,7 +282,7 @@ func TestEvictionsUnderLoadCauseNoGapsOrDuplicates(t *testing.T) {
 				next := map[uint64]terms.Seq{}
 				for i := range uint64(600) {
 					u := g<<16 | i*i%13
-					res, err := a.AllocOne(context.Background(), uid(u), 1+uint32(i%3), nil)
+					res, err := a.Local().AllocOne(context.Background(), uid(u), 1+uint32(i%3), nil)
 					if err != nil || res.First != next[u]+1 || res.HoleTo != 0 {
 						t.Errorf("uid %d: %+v, %v after %d", u, res, err, next[u])
 						return
@@ -303,7 +303,7 @@ func TestEvictionKeepsRequestIDs(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(2*time.Second))
 		id := [requestIDBytes]byte{1}
-		first, err := a.AllocOne(context.Background(), uid(1), 3, &id)
+		first, err := a.Local().AllocOne(context.Background(), uid(1), 3, &id)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -311,7 +311,7 @@ func TestEvictionKeepsRequestIDs(t *testing.T) {
 		if a.holds(uid(1)) {
 			t.Fatal("still held")
 		}
-		again, err := a.AllocOne(context.Background(), uid(1), 3, &id)
+		again, err := a.Local().AllocOne(context.Background(), uid(1), 3, &id)
 		if err != nil || again.First != first.First || !again.Replayed {
 			t.Errorf("%+v, %v; want %+v again", again, err, first)
 		}

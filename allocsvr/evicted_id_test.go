@@ -36,11 +36,11 @@ func (n *node) evictGeneratedIDs() {
 func TestCallersEvictedIDIsRefusedAsExpired(t *testing.T) {
 	inExactRig(t, func(t *testing.T, a, b *node) {
 		id := terms.NewIDSource().Next()
-		if _, err := a.AllocOne(t.Context(), uid(1), 1, &id); err != nil {
+		if _, err := a.Local().AllocOne(t.Context(), uid(1), 1, &id); err != nil {
 			t.Fatal(err)
 		}
 		b.evictGeneratedIDs()
-		if r, err := b.AllocOne(t.Context(), uid(1), 1, &id); failureOf(err).Code != seqpb.Code_CODE_REQUEST_ID_EXPIRED {
+		if r, err := b.Local().AllocOne(t.Context(), uid(1), 1, &id); failureOf(err).Code != seqpb.Code_CODE_REQUEST_ID_EXPIRED {
 			t.Errorf("the retry got %+v, %v", r, err)
 		}
 		a.wantNext(t, uid(1), 2)

@@ -96,7 +96,7 @@ func TestCallsForMigratingKeysWaitUntilMigrationEnds(t *testing.T) {
 				}
 			})
 			wg.Go(func() {
-				cur, err := a.CurrentOne(context.Background(), uid(2))
+				cur, err := a.currentOne(context.Background(), uid(2))
 				if thaw && (cur != 1 || err != nil) || !thaw && failureOf(err).Code != seqpb.Code_CODE_NOT_OWNER {
 					t.Errorf("current %d, %v", cur, err)
 				}
@@ -149,12 +149,12 @@ func TestIncomingKeysAreNotServedUntilMigrationCompletes(t *testing.T) {
 		settle()
 		short, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 		defer cancel()
-		if _, err := a.AllocOne(short, uid(1), 1, nil); failureOf(err).Code != seqpb.Code_CODE_NOT_READY {
+		if _, err := a.Local().AllocOne(short, uid(1), 1, nil); failureOf(err).Code != seqpb.Code_CODE_NOT_READY {
 			t.Errorf("before activation: %v", err)
 		}
 		short, cancel = context.WithTimeout(context.Background(), 100*time.Millisecond)
 		defer cancel()
-		if cur, err := a.CurrentOne(short, uid(1)); failureOf(err).Code != seqpb.Code_CODE_NOT_READY {
+		if cur, err := a.currentOne(short, uid(1)); failureOf(err).Code != seqpb.Code_CODE_NOT_READY {
 			t.Errorf("read before activation: %d, %v", cur, err)
 		}
 		var wg sync.WaitGroup
@@ -177,7 +177,7 @@ func TestSkippedNumbersAreStillReportedAfterCanceledMigration(t *testing.T) {
 		b.net.SetDelay(20 * time.Millisecond)
 		gone, cancel := context.WithTimeout(context.Background(), 10*time.Millisecond)
 		defer cancel()
-		if _, err := b.AllocOne(gone, uid(1), 1, nil); err == nil {
+		if _, err := b.Local().AllocOne(gone, uid(1), 1, nil); err == nil {
 			t.Fatal("answered too soon for this test")
 		}
 		settle()
@@ -208,7 +208,7 @@ func TestMigrationDuringInFlightReservationSkipsNoNumbers(t *testing.T) {
 			a.net.Fates(fate)
 			a.take(t, uid(1), 20) // triggers a prefetch
 			var waiting sync.WaitGroup
-			waiting.Go(func() { _, _ = a.AllocOne(context.Background(), uid(2), 1, nil) })
+			waiting.Go(func() { _, _ = a.Local().AllocOne(context.Background(), uid(2), 1, nil) })
 			time.Sleep(22 * time.Millisecond)
 			a.net.SetDelay(time.Millisecond)
 			p := r.store.Freeze(migratingRange)
@@ -362,7 +362,7 @@ func TestMigrationWaitsForConcurrentHandover(t *testing.T) {
 		a.take(t, uid(1), 3) // The stores do not know about these numbers yet.
 		a.net.SetDelay(20 * time.Millisecond)
 		var waiting sync.WaitGroup
-		waiting.Go(func() { _, _ = a.AllocOne(context.Background(), uid(5<<terms.BlockShift), 1, nil) })
+		waiting.Go(func() { _, _ = a.Local().AllocOne(context.Background(), uid(5<<terms.BlockShift), 1, nil) })
 		time.Sleep(time.Millisecond) // Let the allocation above send its request to the stores.
 		a.net.SetDelay(time.Millisecond)
 		p := r.store.Freeze(migratingRange)
@@ -431,7 +431,7 @@ func TestNoCallFailsWhileMigrationsStartAndAreCanceled(t *testing.T) {
 						return
 					default:
 					}
-					res, err := nodes[i%2].AllocOne(context.Background(), k, 3, nil)
+					res, err := nodes[i%2].Local().AllocOne(context.Background(), k, 3, nil)
 					if failureOf(err).Code == seqpb.Code_CODE_NOT_OWNER {
 						continue
 					}

@@ -96,7 +96,7 @@ func TestNoCallFailsWhileSectionsMoveBackAndForth(t *testing.T) {
 						return
 					default:
 					}
-					res, err := at.AllocOne(context.Background(), k, 1, nil)
+					res, err := at.Local().AllocOne(context.Background(), k, 1, nil)
 					if f := failureOf(err); f.Code == seqpb.Code_CODE_NOT_OWNER && f.Owner != "" {
 						at = map[string]*node{"a1:1": a, "b1:1": b}[f.Owner]
 						continue
@@ -311,7 +311,7 @@ func TestDrainAfterLostReservationReplyLeavesNoGap(t *testing.T) {
 		a.net.Fates(storetest.LoseReply)
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Millisecond)
 		defer cancel()
-		_, _ = a.AllocOne(ctx, uid(1), 1, nil)
+		_, _ = a.Local().AllocOne(ctx, uid(1), 1, nil)
 		r.store.Move("b1", allSections...)
 		settle()
 		b.wantNext(t, uid(1), 1)
@@ -328,7 +328,7 @@ func TestUnreportedGapIsReportedByNewOwnerAfterHandover(t *testing.T) {
 		settle()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 		defer cancel()
-		_, _ = b.AllocOne(ctx, uid(1), 1, nil)
+		_, _ = b.Local().AllocOne(ctx, uid(1), 1, nil)
 		settle()
 		if got := r.store.Record(uid(1)); got.Floor != 100 {
 			t.Fatalf("not acquired: %+v", got)

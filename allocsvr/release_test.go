@@ -28,7 +28,7 @@ func handOverAfterMigration(t *testing.T, change func(*Config)) {
 					for i := range asks { // keys in the same section but outside the range
 						asks[i] = Ask{Key: uid(uint64(8+8*(i/256))<<8 | uint64(i%256)), N: 7}
 					}
-					a.AllocEach(context.Background(), asks, 5*time.Second)
+					a.Local().AllocEach(context.Background(), asks, 5*time.Second)
 					for i := range asks {
 						if asks[i].Err != nil {
 							t.Fatal(asks[i].Err)

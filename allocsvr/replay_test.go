@@ -17,24 +17,24 @@ func TestRepeatedRequestGetsSameNumbers(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		ctx := context.Background()
-		first, err := a.AllocOne(ctx, uid(1), 5, rid(1))
+		first, err := a.Local().AllocOne(ctx, uid(1), 5, rid(1))
 		if err != nil || first.Replayed {
 			t.Fatal(first, err)
 		}
 		a.take(t, uid(1), 3)
-		again, err := a.AllocOne(ctx, uid(1), 5, rid(1))
+		again, err := a.Local().AllocOne(ctx, uid(1), 5, rid(1))
 		if err != nil || again.First != first.First || !again.Replayed {
 			t.Errorf("repeated: %+v, %v", again, err)
 		}
-		if _, err := a.AllocOne(ctx, uid(1), 6, rid(1)); status.CodeOf(err) != seqpb.Code_CODE_INVALID_ARGUMENT {
+		if _, err := a.Local().AllocOne(ctx, uid(1), 6, rid(1)); status.CodeOf(err) != seqpb.Code_CODE_INVALID_ARGUMENT {
 			t.Errorf("the same id for another count: %v", err)
 		}
-		if other, err := a.AllocOne(ctx, uid(2), 5, rid(1)); err != nil || other.Replayed || other.First != 1 {
+		if other, err := a.Local().AllocOne(ctx, uid(2), 5, rid(1)); err != nil || other.Replayed || other.First != 1 {
 			t.Errorf("the same id for another key: %+v, %v", other, err)
 		}
 		a.Kill()
 		a = r.boot("a1")
-		if again, err = a.AllocOne(ctx, uid(1), 5, rid(1)); err != nil || again.First != first.First || !again.Replayed {
+		if again, err = a.Local().AllocOne(ctx, uid(1), 5, rid(1)); err != nil || again.First != first.First || !again.Replayed {
 			t.Errorf("repeated after a crash: %+v, %v", again, err)
 		}
 		a.wantNext(t, uid(1), 9)
@@ -49,7 +49,7 @@ func TestRetryConcurrentWithOriginalGetsSameNumber(t *testing.T) {
 		replayed := make([]bool, 8)
 		for i := range replayed {
 			wg.Go(func() {
-				res, err := a.AllocOne(context.Background(), uid(1), 2, rid(1))
+				res, err := a.Local().AllocOne(context.Background(), uid(1), 2, rid(1))
 				if err != nil || res.First != 1 {
 					t.Errorf("%+v, %v", res, err)
 				}
@@ -78,10 +78,10 @@ func TestRetryProceedsAfterOriginalTimesOut(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 		defer cancel()
 		done := make(chan error)
-		go func() { _, err := a.AllocOne(ctx, uid(1), 1, rid(1)); done <- err }()
+		go func() { _, err := a.Local().AllocOne(ctx, uid(1), 1, rid(1)); done <- err }()
 		time.Sleep(50 * time.Millisecond)
 		go func() {
-			res, err := a.AllocOne(context.Background(), uid(1), 1, rid(1))
+			res, err := a.Local().AllocOne(context.Background(), uid(1), 1, rid(1))
 			if err == nil && (res.First != 1 || res.Replayed) {
 				t.Errorf("%+v", res)
 			}
@@ -101,7 +101,7 @@ func TestBatchDeduplicatesOnlyItemsWithRepeatedRequestIDs(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		start := uint64(time.Now().UnixMilli())
-		if _, err := a.AllocOne(context.Background(), uid(2), 1, rid(2)); err != nil {
+		if _, err := a.Local().AllocOne(context.Background(), uid(2), 1, rid(2)); err != nil {
 			t.Fatal(err)
 		}
 		a.take(t, uid(2), 4)
@@ -134,7 +134,7 @@ func TestRequestWithIDDuringHandoverIsRedirectedToNewOwner(t *testing.T) {
 		a.net.SetDelay(20 * time.Millisecond)
 		r.store.Move("b1", allSections...)
 		time.Sleep(25 * time.Millisecond)
-		_, err := a.AllocOne(context.Background(), uid(1), 1, rid(1))
+		_, err := a.Local().AllocOne(context.Background(), uid(1), 1, rid(1))
 		if failureOf(err).Owner != "b1:1" {
 			t.Errorf("got %v", err)
 		}
@@ -156,7 +156,7 @@ func TestRetriedRequestReportsGapAgain(t *testing.T) {
 		settle()
 		ask := func(n *node) Result {
 			t.Helper()
-			res, err := n.AllocOne(context.Background(), uid(1), 2, rid(1))
+			res, err := n.Local().AllocOne(context.Background(), uid(1), 2, rid(1))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -193,7 +193,7 @@ func TestDuplicateRequestsWaitingForOriginalCountTowardMaxInFlight(t *testing.T)
 		for range cap(busy) {
 			wg.Go(func() {
 				start := time.Now()
-				if _, err := a.AllocOne(context.Background(), uid(1), 1, rid(1)); err != nil {
+				if _, err := a.Local().AllocOne(context.Background(), uid(1), 1, rid(1)); err != nil {
 					busy <- time.Since(start)
 				}
 			})

@@ -97,7 +97,7 @@ func uid(u uint64) terms.Key { return terms.Key{Space: 1, Hi: u} }
 
 func (n *node) take(t *testing.T, k terms.Key, count uint32) Result {
 	t.Helper()
-	r, err := n.AllocOne(context.Background(), k, count, nil)
+	r, err := n.Local().AllocOne(context.Background(), k, count, nil)
 	if err != nil {
 		t.Fatalf("%s: %d of %v: %v", n.name, count, k, err)
 	}
@@ -113,7 +113,7 @@ func (n *node) wantNext(t *testing.T, k terms.Key, want terms.Seq) {
 
 func (n *node) wantFailure(t *testing.T, k terms.Key, code seqpb.Code) *Failure {
 	t.Helper()
-	r, err := n.AllocOne(context.Background(), k, 1, nil)
+	r, err := n.Local().AllocOne(context.Background(), k, 1, nil)
 	f := failureOf(err)
 	if f.Code != code {
 		t.Fatalf("%s: key %v: got %+v, %v; want %v", n.name, k, r, err, code)
@@ -129,9 +129,19 @@ func failureOf(err error) *Failure {
 	return &Failure{}
 }
 
+// currentOne reads one key, and waits for a starting node as AllocOne does.
+func (s *Server) currentOne(ctx context.Context, key terms.Key) (terms.Seq, error) {
+	if _, err := s.awaitServing(func() context.Context { return ctx }, s.cfg.MaxWait); err != nil {
+		return 0, err
+	}
+	reads := []Read{{Key: key}}
+	s.Local().CurrentEach(ctx, reads, s.cfg.MaxWait)
+	return reads[0].Value, reads[0].Err
+}
+
 func (n *node) wantCurrent(t *testing.T, k terms.Key, want terms.Seq) {
 	t.Helper()
-	if got, err := n.CurrentOne(context.Background(), k); err != nil || got != want {
+	if got, err := n.currentOne(context.Background(), k); err != nil || got != want {
 		t.Fatalf("%s: current of %v is %d, %v; want %d", n.name, k, got, err, want)
 	}
 }

@@ -136,7 +136,7 @@ func TestNodeRedirectsKeyThatBelongsToAnotherShard(t *testing.T) {
 		if f := a.wantFailure(t, uid(5000), seqpb.Code_CODE_NOT_OWNER); f.Owner != "z1:1" || f.Epoch != 4 {
 			t.Errorf("hint %+v", f)
 		}
-		if _, err := a.CurrentOne(context.Background(), uid(5000)); status.CodeOf(err) != seqpb.Code_CODE_NOT_OWNER {
+		if _, err := a.currentOne(context.Background(), uid(5000)); status.CodeOf(err) != seqpb.Code_CODE_NOT_OWNER {
 			t.Errorf("read: %v", err)
 		}
 	})
@@ -285,7 +285,7 @@ func TestKilledNodeReturnsUnavailable(t *testing.T) {
 		a := r.boot("a1")
 		a.Kill()
 		a.Kill()
-		if _, err := a.AllocOne(context.Background(), uid(1), 1, nil); status.CodeOf(err) != seqpb.Code_CODE_UNAVAILABLE {
+		if _, err := a.Local().AllocOne(context.Background(), uid(1), 1, nil); status.CodeOf(err) != seqpb.Code_CODE_UNAVAILABLE {
 			t.Errorf("got %v", err)
 		}
 		if a.Ready() == nil {
@@ -299,8 +299,8 @@ func TestKillUnblocksWaitingCallers(t *testing.T) {
 		a := r.boot("a1")
 		a.net.Cut(true)
 		done := make(chan error)
-		go func() { _, err := a.AllocOne(context.Background(), uid(1), 1, nil); done <- err }()
-		go func() { _, err := a.CurrentOne(context.Background(), uid(2)); done <- err }()
+		go func() { _, err := a.Local().AllocOne(context.Background(), uid(1), 1, nil); done <- err }()
+		go func() { _, err := a.currentOne(context.Background(), uid(2)); done <- err }()
 		synctest.Wait()
 		start := time.Now()
 		a.Kill()

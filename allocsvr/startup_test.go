@@ -30,7 +30,7 @@ func TestCallsDuringStartupAreServedOnceReady(t *testing.T) {
 		if err := s.Ready(); err != nil || ready == 0 {
 			t.Errorf("served after %v, though: %v", ready, err)
 		}
-		if got, err := s.CurrentOne(context.Background(), uid(7)); got != 2 || err != nil {
+		if got, err := s.currentOne(context.Background(), uid(7)); got != 2 || err != nil {
 			t.Errorf("current is %d, %v", got, err)
 		}
 	})
@@ -81,7 +81,7 @@ func TestKillUnblocksCallersWaitingForStartup(t *testing.T) {
 		done := make(chan error)
 		begin := time.Now()
 		go func() {
-			_, err := s.CurrentOne(context.Background(), uid(7))
+			_, err := s.currentOne(context.Background(), uid(7))
 			done <- err
 		}()
 		time.Sleep(10 * time.Millisecond)

@@ -102,7 +102,7 @@ func TestReservationSizeAdaptsToAllocationRate(t *testing.T) {
 		// very few.
 		atRisk := func(k terms.Key) terms.Seq {
 			rec := r.store.Record(k)
-			cur, err := a.CurrentOne(context.Background(), k)
+			cur, err := a.currentOne(context.Background(), k)
 			if err != nil {
 				t.Fatal(err)
 			}

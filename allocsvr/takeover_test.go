@@ -83,7 +83,7 @@ func TestFirstCallAfterATakeoverMayExceedTheGrantAndBeRetried(t *testing.T) {
 		r.failOver(a, "b1")
 		for u, count := range []uint32{1, 5000} {
 			for _, replayed := range []bool{false, true} {
-				got, err := b.AllocOne(context.Background(), uid(uint64(u)), count, rid(1))
+				got, err := b.Local().AllocOne(context.Background(), uid(uint64(u)), count, rid(1))
 				if want := (Result{First: 101, Count: count, HoleFrom: 1, HoleTo: 100, Replayed: replayed}); err != nil || got != want {
 					t.Errorf("got %+v, %v; want %+v", got, err, want)
 				}
@@ -165,7 +165,7 @@ func TestTakeoverDoesNotLoadAKeyThatIsBeingReleased(t *testing.T) {
 		calls.Go(func() { b.advance(t, Advance{Key: uid(0), To: 150}) })
 		time.Sleep(200 * time.Millisecond) // A page is read while the advance waits.
 		calls.Go(func() {
-			if got, err := b.AllocOne(context.Background(), uid(0), 1, nil); err != nil || got.First != 151 {
+			if got, err := b.Local().AllocOne(context.Background(), uid(0), 1, nil); err != nil || got.First != 151 {
 				t.Errorf("a call during the advance got %+v, %v", got, err)
 			}
 		})
