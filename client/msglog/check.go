@@ -16,6 +16,7 @@ import (
 
 // probe is a query that returns true if it finds a fault. Only that answer is a refusal: a probe that the server
 // denies or does not support passes. $T is the table, and $S and $N are its schema and its name as literals.
+// $V lists the names of the columns that are NULL in a void.
 type probe struct {
 	query, fault string
 }
@@ -24,6 +25,7 @@ const (
 	lacksNumberKey = "it lacks PRIMARY KEY (conversation, seq), so readers could miss messages: add exactly that key, and partition only by conversation"
 	lacksIDKey     = "it lacks the key UNIQUE (conversation, message_id), so a retry would be stored twice: add exactly that key, and partition only by conversation"
 	inexactNames   = "it takes different names or IDs for equal, so one conversation could get another's messages: give the columns conversation and message_id the type "
+	refusesVoids   = "it would refuse the void rows that take the place of lost messages: drop NOT NULL from message_id, body and the columns of Config.Columns"
 	dirtyReads     = "its connections read uncommitted rows: use READ COMMITTED or a stricter level"
 	isReplica      = "the server is a replica, on which readers could miss messages: connect to the primary"
 )
@@ -40,6 +42,11 @@ var summaryProbes = map[Dialect][]probe{
 		{
 			// The other binary collations ignore trailing blanks.
 			`SELECT CONCAT(COLLATION(MAX(conversation)), ' ', COLLATION(MAX(message_id)), ' ') NOT REGEXP '^((binary|[a-z0-9]+_(nopad|0900)_bin) )+$' FROM $T WHERE FALSE`,
+			inexactNames + "VARBINARY(255)",
+		},
+		{
+			// A type of fixed length pads its values, and a numeric type takes 007 for 7.
+			mysqlHasColumn("column_name IN ('conversation', 'message_id') AND data_type NOT REGEXP 'var|blob|text'"),
 			inexactNames + "VARBINARY(255)",
 		},
 		{
@@ -66,6 +73,11 @@ var fenceProbes = map[Dialect][]probe{
 			"SELECT atttypid <> 'bytea'::regtype AND typtype <> 'd' FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE attrelid = '$T'::regclass AND attname = 'body'",
 			"its column body has another type than BYTEA: alter it",
 		},
+		{"SELECT bool_or(attnotnull) FROM pg_attribute WHERE attrelid = '$T'::regclass AND attname IN ($V)", refusesVoids},
+		{
+			"SELECT bool_or(pg_get_indexdef(indexrelid) ~ 'message_id.* NULLS NOT DISTINCT$') FROM pg_index WHERE indrelid = '$T'::regclass AND indisunique",
+			"it would take only one void row in each conversation: create the key UNIQUE (conversation, message_id) without NULLS NOT DISTINCT",
+		},
 		{
 			"SELECT relpersistence = 'u' FROM pg_class WHERE oid = '$T'::regclass",
 			"it is unlogged, so a crash or a failover would empty it: run ALTER TABLE with SET LOGGED",
@@ -80,6 +92,12 @@ var fenceProbes = map[Dialect][]probe{
 	MySQL: {
 		{mysqlLacksKey("conversation,seq"), lacksNumberKey},
 		{mysqlLacksKey("conversation,message_id"), lacksIDKey},
+		{mysqlHasColumn("column_name IN ($V) AND is_nullable = 'NO'"), refusesVoids},
+		{
+			mysqlHasColumn("@@sql_mode NOT LIKE '%STRICT%' AND character_maximum_length <" +
+				" CASE column_name WHEN 'conversation' THEN 128 WHEN 'message_id' THEN 255 WHEN 'body' THEN 16777215 END"),
+			"its connections silently cut a name, an ID or a body that is too long: give the columns the types of Log.Schema, or add STRICT_TRANS_TABLES to sql_mode",
+		},
 		{
 			"SELECT transactions <> 'YES' FROM information_schema.tables JOIN information_schema.engines USING (engine) WHERE " + mysqlTable,
 			"its engine has no transactions: run ALTER TABLE with ENGINE=InnoDB",
@@ -89,6 +107,7 @@ var fenceProbes = map[Dialect][]probe{
 	SQLite: {
 		{sqliteLacksKey("seq"), lacksNumberKey},
 		{sqliteLacksKey("message_id"), lacksIDKey},
+		{`SELECT MAX("notnull") FROM pragma_table_info($N, $S) WHERE name COLLATE NOCASE IN ($V)`, refusesVoids},
 		{
 			"SELECT sql LIKE '%ON CONFLICT REPLACE%' OR sql LIKE '%ON CONFLICT IGNORE%' FROM sqlite_master WHERE name = $N",
 			"it replaces or ignores conflicting rows, which loses messages: create it without ON CONFLICT",
@@ -97,6 +116,10 @@ var fenceProbes = map[Dialect][]probe{
 }
 
 const mysqlTable = "table_schema = COALESCE($S, DATABASE()) AND table_name = $N"
+
+func mysqlHasColumn(condition string) string {
+	return "SELECT COUNT(*) > 0 FROM information_schema.columns WHERE " + mysqlTable + " AND " + condition
+}
 
 // mysqlLacksKey takes the key's columns in alphabetical order. A view hides its keys, and passes.
 func mysqlLacksKey(columns string) string {
@@ -163,7 +186,8 @@ func (l *Log) check(ctx context.Context, writes bool) error {
 	if before, after, qualified := strings.Cut(name, "."); qualified {
 		schema, name = "'"+before+"'", after
 	}
-	names := strings.NewReplacer("$T", l.cfg.Table, "$S", schema, "$N", "'"+name+"'")
+	nulls := strings.Join(append([]string{"message_id", "body"}, l.cfg.Columns...), "', '")
+	names := strings.NewReplacer("$T", l.cfg.Table, "$S", schema, "$N", "'"+name+"'", "$V", "'"+nulls+"'")
 	for _, p := range probes {
 		var found sql.NullBool
 		if conn.QueryRowContext(ctx, names.Replace(p.query)).Scan(&found) == nil && found.Bool {

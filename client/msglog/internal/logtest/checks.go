@@ -3,6 +3,7 @@ package logtest
 import (
 	"database/sql"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -39,13 +40,24 @@ func (d Database) firstBurst(t *testing.T) {
 }
 
 // setup differs from Schema in one text, or runs a statement on its connection. If refusal is empty, it must work.
-type setup struct{ from, to, statement, refusal string }
+// column is the Log's Config.Columns.
+type setup struct{ from, to, statement, column, refusal string }
+
+// nullSetups apply to every database.
+var nullSetups = []setup{
+	{from: "PRIMARY KEY", to: "sender VARCHAR(9), PRIMARY KEY", column: "sender"},
+	{from: "PRIMARY KEY", to: "sender VARCHAR(9) NOT NULL DEFAULT '', PRIMARY KEY"},
+	{from: "PRIMARY KEY", to: "sender VARCHAR(9) NOT NULL DEFAULT '', PRIMARY KEY", column: "sender", refusal: "drop NOT NULL"},
+	{from: ",\n  PRIMARY KEY", to: " NOT NULL, PRIMARY KEY", refusal: "drop NOT NULL"},
+	{from: ",\n  body", to: " NOT NULL, body", refusal: "drop NOT NULL"},
+}
 
 var setups = map[msglog.Dialect][]setup{
 	msglog.PostgreSQL: {
 		{from: `conversation TEXT COLLATE "C"`, to: "conversation VARCHAR(255)"},
 		{from: `conversation TEXT COLLATE "C"`, to: "conversation CHAR(255)", refusal: "takes different names"},
 		{from: `message_id TEXT COLLATE "C"`, to: "message_id TEXT COLLATE nocase", refusal: "takes different names"},
+		{from: "UNIQUE", to: "UNIQUE NULLS NOT DISTINCT", refusal: "without NULLS NOT DISTINCT"},
 		{from: "CREATE TABLE", to: "CREATE UNLOGGED TABLE", refusal: "SET LOGGED"},
 		{from: "seq),", to: "seq, created_ms),", refusal: "keys of Log.Schema"},
 		{statement: "SET default_transaction_read_only = on", refusal: "the primary server"},
@@ -58,6 +70,12 @@ var setups = map[msglog.Dialect][]setup{
 		{from: "message_id)", to: "message_id, created_ms)", refusal: "lacks the key UNIQUE"},
 		{from: "conversation VARBINARY(255)", to: "conversation VARCHAR(255)", refusal: "takes different names"},
 		{from: "message_id VARBINARY(255)", to: "message_id VARCHAR(255) COLLATE utf8mb4_bin", refusal: "takes different names"},
+		{from: "conversation VARBINARY(255)", to: "conversation BINARY(64)", refusal: "takes different names"},
+		{from: "conversation VARBINARY(255)", to: "conversation BIGINT", refusal: "takes different names"},
+		{from: "message_id VARBINARY(255)", to: "message_id VARBINARY(36)"},
+		{statement: "SET sql_mode = ''"},
+		{from: "message_id VARBINARY(255)", to: "message_id VARBINARY(36)", statement: "SET sql_mode = ''", refusal: "STRICT_TRANS_TABLES"},
+		{from: "LONGBLOB", to: "BLOB", statement: "SET sql_mode = ''", refusal: "STRICT_TRANS_TABLES"},
 		{from: "InnoDB", to: "MyISAM", refusal: "ENGINE=InnoDB"},
 		{statement: "SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED", refusal: "uncommitted"},
 		{statement: "SET autocommit = 0", refusal: "autocommit=1"},
@@ -81,10 +99,11 @@ func (d Database) unsafeTables(t *testing.T) {
 	if d.Dialect == msglog.PostgreSQL {
 		exec(t, d.Open(t), "CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false)")
 	}
-	for i, s := range setups[d.Dialect] {
+	for i, s := range slices.Concat(nullSetups, setups[d.Dialect]) {
 		db := d.Open(t)
 		db.SetMaxOpenConns(1)
-		log, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: &script{1}, Space: "conv", Table: fmt.Sprint("setup", i)})
+		cfg := msglog.Config{Dialect: d.Dialect, Numbers: &script{1}, Space: "conv", Table: fmt.Sprint("setup", i), Columns: strings.Fields(s.column)}
+		log, err := msglog.New(db, cfg)
 		must(t, err)
 		exec(t, db, strings.Replace(log.Schema(), s.from, s.to, 1))
 		if s.statement != "" {
