@@ -287,13 +287,17 @@ BEGIN
       HINT = 'Let row-level security show all rows of a conversation or none.';
   END IF;
   -- A logical replica accepts writes, but its voids stop no writer. A table that is published too may be one of two primaries.
-  IF EXISTS (
-    SELECT FROM pg_subscription_rel JOIN pg_subscription s ON s.oid = srsubid WHERE subenabled AND srrelid = 'messages'::regclass
-      AND NOT EXISTS (SELECT FROM pg_publication_tables WHERE format('%I.%I', schemaname, tablename)::regclass = srrelid))
-  THEN
-    RAISE read_only_sql_transaction USING MESSAGE = 'msglog: the server is a replica, on which readers could miss messages',
-      HINT = 'Call the primary server, or disable the table''s subscription.';
-  END IF;
+  BEGIN
+    IF EXISTS (
+      SELECT FROM pg_subscription_rel JOIN pg_subscription s ON s.oid = srsubid WHERE subenabled AND srrelid = 'messages'::regclass
+        AND NOT EXISTS (SELECT FROM pg_publication_tables WHERE format('%I.%I', schemaname, tablename)::regclass = srrelid))
+    THEN
+      RAISE read_only_sql_transaction USING MESSAGE = 'msglog: the server is a replica, on which readers could miss messages',
+        HINT = 'Call the primary server, or disable the table''s subscription.';
+    END IF;
+  EXCEPTION WHEN insufficient_privilege THEN
+    NULL; -- A server may hide these catalogs from ordinary roles, which is no sign of a replica.
+  END;
 END $$;
 
 -- Voids those of the numbers that have no row. Returns false if another transaction is using one.
@@ -543,10 +547,11 @@ BEGIN
 
   -- The cursor is settled first. A message that was selected earlier could lack an edit which the cursor passes.
   scan.reached := least(scan.reached, through);
+  -- If the visible messages were deleted since the page's start was found, it must not pass for the start of the history.
   RETURN QUERY
-  SELECT scan.reached, scan.blocked, (SELECT floor FROM _msglog_cover(room, 0)) > after,
+  SELECT scan.reached, scan.blocked OR (through IS NOT NULL AND m.seq IS NULL AND after > one.floor), one.floor > after,
     m.seq, m.message_id::text COLLATE "default", m.body, m.created_ms
-  FROM (SELECT) one LEFT JOIN ((
+  FROM (SELECT floor FROM _msglog_cover(room, 0)) one LEFT JOIN ((
     SELECT seq, message_id::text COLLATE "C", body, created_ms FROM (SELECT conversation, seq, created_ms, message_id, body FROM messages) stored
     WHERE through IS NULL AND conversation = room AND seq > after AND seq <= scan.reached AND coalesce(message_id, '') <> ''
     ORDER BY seq DESC LIMIT most

@@ -175,6 +175,16 @@ func (r sqlRoom) hiddenRows() {
 	}
 }
 
+// The page was to begin with message 2, which is no longer visible.
+func (r sqlRoom) emptiedPage() {
+	r.store(1, 2, 3)
+	_, err := r.db.Exec("UPDATE messages SET message_id = NULL WHERE conversation = $1 AND seq = 2", r.Name())
+	must(r, err)
+	r.yields("(SELECT waiting, next_cursor FROM _msglog_page($1, 1, 2, 1))", "(t,2)", r.Name())
+	r.sees("before($1, 3, 1)", "[1] 2")
+	r.sees("before($1, 1, 1)", "[] 0")
+}
+
 // Behind many reactions, the calls for history return only messages, and use the partial index.
 func (r sqlRoom) changes() {
 	r = r.inSchema("changes")

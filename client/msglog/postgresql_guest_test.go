@@ -169,6 +169,16 @@ func (r sqlRoom) readOnly() {
 	}
 }
 
+// A reader that may not look for subscriptions still voids.
+func (r sqlRoom) deniedCatalog() {
+	r.exec("CREATE ROLE confined; GRANT SELECT, INSERT ON messages TO confined; REVOKE SELECT ON pg_subscription_rel FROM PUBLIC")
+	defer r.exec("GRANT SELECT ON pg_subscription_rel TO PUBLIC")
+	r.store(2)
+	reader := r.connect("role=confined")
+	reader.sees("read($1, 0)", "[] 0 waiting")
+	reader.sees("read($1, 0)", "[2] 2")
+}
+
 func (r sqlRoom) upgrade() {
 	released, err := os.ReadFile("testdata/postgresql-0.6.0.sql")
 	must(r, err)

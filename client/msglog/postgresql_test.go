@@ -51,6 +51,7 @@ func TestSQLFunctions(t *testing.T) {
 		"an upgrade from 0.6.0":                       sqlRoom.upgrade,
 		"triggers that use another schema":            sqlRoom.triggers,
 		"another schema":                              sqlRoom.otherSchema,
+		"a denied catalog":                            sqlRoom.deniedCatalog,
 		"hidden rows":                                 sqlRoom.hiddenRows,
 		"own columns and changes":                     sqlRoom.changes,
 		"added columns":                               sqlRoom.addedColumns,
@@ -86,6 +87,7 @@ func testSQLCalls(t *testing.T, source string, db *sql.DB) {
 		"bad batches":                       sqlRoom.badBatches,
 		"overlapping consumers":             sqlRoom.overlappingConsumers,
 		"copied history":                    sqlRoom.copiedHistory,
+		"a page loses its messages":         sqlRoom.emptiedPage,
 		"bad arguments":                     sqlRoom.badArguments,
 		"races with the Go package":         sqlRoom.races,
 	} {
