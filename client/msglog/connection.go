@@ -158,9 +158,10 @@ func (l *Log) watch(leave func()) (stop func()) {
 	}
 	counted := make(chan struct{})
 	timer := time.AfterFunc(l.silentAfter(), func() {
-		defer close(counted)
 		countSilent(l.db, 1)
 		leave()
+		close(counted)
+		wakeWaiter(l.db)
 	})
 	return sync.OnceFunc(func() {
 		if !timer.Stop() {
@@ -168,6 +169,19 @@ func (l *Log) watch(leave func()) (stop func()) {
 			countSilent(l.db, -1)
 		}
 	})
+}
+
+// wakeWaiter opens a connection after the pool's limit has been raised. database/sql does so only for a new
+// request, so those that are already waiting could otherwise wait for good.
+func wakeWaiter(db *sql.DB) {
+	if db.Stats().MaxOpenConnections == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
+	defer cancel()
+	if conn, err := db.Conn(ctx); err == nil {
+		conn.Close()
+	}
 }
 
 // replacedPoolsMax limits the replacements to this multiple of the application's limit.

@@ -458,6 +458,22 @@ func (b *batches) silentPool() {
 	}
 }
 
+// A query is already waiting for the pool when its only connection counts as silent, and no other call follows.
+func (b *batches) waiterGetsReplacement() {
+	if b.d.Dialect == msglog.SQLite {
+		return // It has no server.
+	}
+	b.db.SetMaxOpenConns(1)
+	hung, release := b.hangBatches(1)
+	ctx, cancel := context.WithTimeout(b.ctx, 30*time.Second)
+	defer cancel()
+	if err := b.db.PingContext(ctx); err != nil {
+		b.Error(err)
+	}
+	release()
+	b.returns(hung[0], msglog.Receipt{Seq: 1})
+}
+
 // The pool has no limit of its own, and the calls were admitted to share.
 func (b *batches) replaysAreLimited() {
 	if b.d.Dialect == msglog.SQLite {

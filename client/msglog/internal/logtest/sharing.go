@@ -51,6 +51,7 @@ func (d Database) runBatches(t *testing.T) {
 		"appends continue beside hung batches":       (*batches).besideHungBatches,
 		"appends continue beside a hung beginning":   (*batches).besideHungBeginning,
 		"silent connections are replaced":            (*batches).silentPool,
+		"a waiting query gets the replacement":       (*batches).waiterGetsReplacement,
 		"replayed calls take a limited number":       (*batches).replaysAreLimited,
 		"a slow beginning writes nothing twice":      (*batches).slowBeginning,
 		"hung batches take a limited number":         (*batches).hungBatchesAreLimited,
