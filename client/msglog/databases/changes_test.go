@@ -76,6 +76,17 @@ func TestChangesAreNotUnreadAndErasureReachesDevices(t *testing.T) {
 				t.Errorf("%s edits %d: got %v", sender, target, err)
 			}
 		}
+		// The ID of the change is that of a message, or its target is an edit or a reaction.
+		if err := server.Delete(ctx, changedRoom, "0", "ann", 1); !errors.Is(err, msglog.ErrConflict) {
+			t.Errorf("a deletion with a message's ID: got %v", err)
+		}
+		for _, err := range []error{server.Delete(ctx, changedRoom, "x", "ann", 4), server.Edit(ctx, changedRoom, "y", "ann", 6, "y")} {
+			if !errors.Is(err, changes.ErrGone) {
+				t.Errorf("a change of a change: got %v", err)
+			}
+		}
+		must(t, server.Edit(ctx, changedRoom, "e", "ann", 1, "ann means"))
+		must(t, server.Delete(ctx, changedRoom, "d", "ann", 2))
 		unread, err := server.Unread(ctx, map[string]int64{changedRoom: 0})
 		must(t, err)
 		latest, err := server.Latest(ctx, []string{changedRoom})

@@ -76,33 +76,51 @@ func (s *Server) React(ctx context.Context, room, id, sender string, target int6
 
 // Edit replaces the text of a message. Of concurrent edits, the one with the highest number wins.
 func (s *Server) Edit(ctx context.Context, room, id, sender string, target int64, text string) error {
-	_, err := s.AppendWith(ctx, room, id, []byte(text), func(tx *sql.Tx, seq int64) error {
-		if err := s.beginChange(ctx, tx, room, seq, edit, sender, target); err != nil {
-			return err
-		}
+	return s.change(ctx, room, id, edit, sender, target, []byte(text), func(tx *sql.Tx, seq int64) error {
 		const update = "UPDATE messages SET edited = ?, version = ? WHERE conversation = ? AND seq = ? AND COALESCE(version, 0) < ?"
 		_, err := tx.ExecContext(ctx, s.sql(update), text, seq, room, target, seq)
 		return err
 	})
-	return err
 }
 
 // Delete clears the text of a message and of its edits, or of a reaction.
 func (s *Server) Delete(ctx context.Context, room, id, sender string, target int64) error {
-	_, err := s.AppendWith(ctx, room, id, nil, func(tx *sql.Tx, seq int64) error {
-		if err := s.beginChange(ctx, tx, room, seq, deletion, sender, target); err != nil {
-			return err
-		}
+	return s.change(ctx, room, id, deletion, sender, target, nil, func(tx *sql.Tx, _ int64) error {
 		const update = "UPDATE messages SET body = NULL, edited = NULL WHERE conversation = ? AND (seq = ? OR target = ? AND kind = '" + edit + "')"
 		_, err := tx.ExecContext(ctx, s.sql(update), room, target, target)
 		return err
 	})
+}
+
+// change appends an edit or a deletion, and applies it in the same transaction.
+func (s *Server) change(ctx context.Context, room, id, kind, sender string, target int64, body []byte, apply func(*sql.Tx, int64) error) error {
+	receipt, err := s.AppendWith(ctx, room, id, body, func(tx *sql.Tx, seq int64) error {
+		if err := s.beginChange(ctx, tx, room, seq, kind, sender, target); err != nil {
+			return err
+		}
+		return apply(tx, seq)
+	})
+	if err != nil || !receipt.Duplicate {
+		return err
+	}
+	// The log compares only bodies, and a deletion has none. It would pass for a retry of any row with its ID.
+	const query = "SELECT 1 FROM messages WHERE conversation = ? AND seq = ? AND kind = ? AND target = ?"
+	err = s.db.QueryRowContext(ctx, s.sql(query), room, receipt.Seq, kind, target).Scan(new(int))
+	if errors.Is(err, sql.ErrNoRows) {
+		return msglog.ErrConflict
+	}
 	return err
 }
 
 // beginChange locks the target, so that its changes take turns, and fills in the change's own row.
 func (s *Server) beginChange(ctx context.Context, tx *sql.Tx, room string, seq int64, kind, sender string, target int64) error {
 	query := "SELECT 1 FROM messages WHERE conversation = ? AND seq = ? AND sender = ? AND body IS NOT NULL"
+	// A device that loads history would miss an edit of a reaction, and any change of an edit.
+	if kind == edit {
+		query += " AND kind IS NULL"
+	} else {
+		query += " AND (kind IS NULL OR kind = '" + reaction + "')"
+	}
 	if s.dialect != msglog.SQLite { // There, the transaction has the only write lock already.
 		query += " FOR UPDATE"
 	}
@@ -147,7 +165,8 @@ func (s *Server) Erase(ctx context.Context, room, user string) error {
 	for seq := int64(0); ; {
 		err := s.db.QueryRowContext(ctx, s.sql(next), room, seq, user).Scan(&seq)
 		if errors.Is(err, sql.ErrNoRows) {
-			_, err = s.db.ExecContext(ctx, s.sql("UPDATE messages SET sender = NULL WHERE conversation = ? AND sender = ?"), room, user)
+			// Only the edits of purged messages still have bodies.
+			_, err = s.db.ExecContext(ctx, s.sql("UPDATE messages SET sender = NULL, body = NULL WHERE conversation = ? AND sender = ?"), room, user)
 			return err
 		}
 		if err == nil {
