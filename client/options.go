@@ -35,8 +35,8 @@ type options struct {
 	inFlight       int
 	queue          int
 	cache          string
-	logger         logger
-	clusterLog     logger // has the warnings about other clusters, which are not discarded by default
+	logger         *slog.Logger
+	clusterLog     *slog.Logger // has the warnings about other clusters, which are not discarded by default
 	rand           *lockedRand
 	onCall         func(context.Context, CallEvent)
 }
@@ -109,10 +109,8 @@ func WithRouteCache(path string) Option { return func(o *options) { o.cache = pa
 // WithLogger logs the problems that the client cannot return as errors, such as lost subscriptions
 // and unusable cache files. By default the client logs only that its addresses lead to another cluster, or that
 // it cannot check them. Those warnings go to slog.Default().
-//
-// l is a *slog.Logger or a *zap.Logger. Dial rejects nil and other types.
-func WithLogger(l any) Option {
-	return func(o *options) { o.logger, o.clusterLog = loggerOf(l), loggerOf(l) }
+func WithLogger(l *slog.Logger) Option {
+	return func(o *options) { o.logger, o.clusterLog = l, l }
 }
 
 // WithSeed makes the order of servers and the jitter of back-offs repeatable.
@@ -122,7 +120,7 @@ func WithSeed(seed uint64) Option {
 
 func (o *options) validate() error {
 	if o.logger == nil {
-		return invalid(Key{}, "option logger must be a non-nil *slog.Logger or *zap.Logger")
+		return invalid(Key{}, "option logger must not be nil")
 	}
 	for _, c := range []struct {
 		bad  bool
