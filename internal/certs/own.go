@@ -119,9 +119,14 @@ func Roots(file string) (*x509.CertPool, error) {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(b) {
-		return nil, fmt.Errorf("%s has no certificate in PEM", file)
+		return nil, NoCertificate(file)
 	}
 	return roots, nil
+}
+
+// NoCertificate is the error for a file without a certificate. Editors on Windows often cause it.
+func NoCertificate(file string) error {
+	return fmt.Errorf("%s has no certificate in PEM: it must be ASCII text, not UTF-16, DER or text with a byte-order mark", file)
 }
 
 // current returns the certificate in use, after reloading the files if they have changed.

@@ -30,7 +30,7 @@ func ReadAll(file string) (all []*x509.Certificate, err error) {
 		all = append(all, c)
 	}
 	if len(all) == 0 {
-		return nil, fmt.Errorf("%s has no certificate in PEM", file)
+		return nil, NoCertificate(file)
 	}
 	return all, nil
 }

@@ -5,6 +5,9 @@ import (
 	"os"
 	"strings"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/files"
 )
@@ -24,6 +27,9 @@ func Token(file string) (string, error) {
 // ReadToken returns the token in the file that a flag names.
 func ReadToken(flag, file string) (string, error) {
 	b, err := files.ReadSettings(file)
+	if err == nil { // PowerShell saves UTF-16 with a byte-order mark.
+		b, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), b)
+	}
 	if err != nil {
 		return "", Usagef("%s: %w", flag, err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/redisport"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -85,7 +86,7 @@ func (s *cutoverStart) readCA() error {
 		}
 	}
 	if s.at.TLS = true; s.at.CA == "" {
-		return fmt.Errorf("%s has no certificate in PEM", s.caFile)
+		return certs.NoCertificate(s.caFile)
 	}
 	return nil
 }
