@@ -47,7 +47,6 @@ func (d *delivery) allocate(ctx context.Context, runs []*run) (needed bool) {
 		defer cancel()
 	}
 	results, err := d.cfg.Numbers.AllocMany(ctx, requests)
-	now := time.Now()
 	for i, r := range asking {
 		result := client.Result{Err: err}
 		if len(results) > 0 {
@@ -57,7 +56,7 @@ func (d *delivery) allocate(ctx context.Context, runs []*run) (needed bool) {
 			r.err, r.late = result.Err, true
 			continue
 		}
-		r.take(result, now)
+		r.take(result)
 		// A replayed number mostly belongs to a duplicate or to a hung message, which would fail the other calls' transaction.
 		r.late = d.shared && result.Replayed
 	}
@@ -82,9 +81,9 @@ func (r *run) request(space string) client.Request {
 }
 
 // take gives the run the range that it has requested.
-func (r *run) take(numbers client.Result, now time.Time) {
+func (r *run) take(numbers client.Result) {
 	r.seq, r.last = numbers.First, numbers.First+int64(len(r.numbered)-1)
-	r.neighbors, r.voidGap, r.since = neighbors{below: numbers.First - 1}, numbers.Discontinuity != nil, now
+	r.neighbors, r.voidGap, r.since = neighbors{below: numbers.First - 1}, numbers.Discontinuity != nil, time.Now()
 	r.requestID = [16]byte{}
 	r.ranges++
 	if r.overtakes() { // The counter is below the table's numbers.

@@ -72,6 +72,10 @@ func (d *delivery) deliver(ctx context.Context, runs []*run) (down bool) {
 			continue
 		}
 		ready := d.ready(runs)
+		if d.isLocked(tries.last) && time.Since(tries.start) > d.stall() {
+			// No error tells which runs a hung writer blocks. Random parts let the others through, on one connection.
+			ready = randomPart(ready)
+		}
 		err := d.writeRuns(ctx, ready)
 		d.leaveAdmission()
 		if _, own := errors.AsType[callerError](err); own {
@@ -82,7 +86,7 @@ func (d *delivery) deliver(ctx context.Context, runs []*run) (down bool) {
 			continue
 		}
 		explained, answers := d.diagnose(ctx, ready)
-		// A call waits for a lock with all its runs, because it could not return sooner if it found the locked one.
+		// A call's own delivery does not split at a lock: if all its runs are locked, the parts would fill the pool.
 		waits := errors.Is(err, errFenced) || (d.isLocked(err) && (!d.shared || len(runs) == 1))
 		switch {
 		case explained:
@@ -155,9 +159,8 @@ func (d *delivery) retire(ctx context.Context, runs []*run) (left []*run) {
 // the lower range of one conversation, and the higher range of another.
 func (d *delivery) ready(runs []*run) (ready []*run) {
 	slices.SortFunc(runs, func(a, b *run) int { return a.compare(b.position) })
-	now := time.Now()
 	for _, r := range runs {
-		r.voidGap = r.voidGap || now.Sub(r.since) >= d.cfg.Grace
+		r.voidGap = r.voidGap || time.Since(r.since) >= d.cfg.Grace
 		t := r.ticket
 		if n := len(ready); n > 0 && ready[n-1].conversation == r.conversation {
 			t.below = max(t.below, ready[n-1].last)
@@ -223,7 +226,6 @@ func (d *delivery) diagnose(ctx context.Context, runs []*run) (explained, answer
 		return false, false
 	}
 	explained = slices.ContainsFunc(found, func(r Receipt) bool { return r.Duplicate })
-	now := time.Now()
 	for i, r := range runs {
 		for _, m := range r.unstored() {
 			r.receipts[m], found = found[0], found[1:]
@@ -231,7 +233,7 @@ func (d *delivery) diagnose(ctx context.Context, runs []*run) (explained, answer
 		if neighbors[i].below != r.below {
 			// A lower number has got its row since the last attempt. The numbers that are still absent therefore
 			// belong to a backlog of live writers, and must not be voided yet.
-			r.since = now
+			r.since = time.Now()
 		}
 		r.neighbors = neighbors[i]
 		if r.isStored() || r.taken() || r.overtakes() {

@@ -2,6 +2,7 @@ package msglog
 
 import (
 	"math/bits"
+	"math/rand/v2"
 	"regexp"
 	"strconv"
 	"strings"
@@ -112,6 +113,12 @@ func spansAt(positions []position) []span {
 		spans[i] = span{p, p.seq}
 	}
 	return spans
+}
+
+// randomPart returns some consecutive items of a list, and at least one.
+func randomPart[T any](items []T) []T {
+	items = items[rand.IntN(len(items)):]
+	return items[:1+rand.IntN(len(items))]
 }
 
 var escapeElement = strings.NewReplacer(`\`, `\\`, `"`, `\"`)

@@ -128,10 +128,13 @@ func (l *Log) retry(ctx context.Context, attempt func() error) error {
 type attempts struct {
 	start    time.Time
 	failures int
+	// last is the error of the latest attempt that has failed.
+	last error
 }
 
 // pauseAfter returns nil when the next attempt is due. One that only waits for another writer is no failure.
 func (a *attempts) pauseAfter(ctx context.Context, err error, waitsForWriter bool) error {
+	a.last = err
 	if waitsForWriter {
 		return pause(ctx, a.start)
 	}

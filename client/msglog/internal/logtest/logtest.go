@@ -95,6 +95,7 @@ func (d Database) runWrites(t *testing.T) {
 	t.Run("only shared statements lack the caller's values", d.callersValues)
 	t.Run("overlapping consumers keep their order", d.overlappingConsumers)
 	t.Run("a batch beside a slow key and a rejected row", d.independentRuns)
+	t.Run("a batch beside a locked row", d.batchBesideLock)
 }
 
 func (d Database) runCases(t *testing.T, db *sql.DB) {

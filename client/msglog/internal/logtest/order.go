@@ -208,3 +208,31 @@ func (d Database) independentRuns(t *testing.T) {
 	}
 	b.hasRows(b.room("rejected"), "1:void 2:void 3:void")
 }
+
+// A hung writer has locked the number of one conversation in the middle of a batch.
+func (d Database) batchBesideLock(t *testing.T) {
+	if d.Dialect == msglog.SQLite {
+		return // A hung writer holds its only write lock.
+	}
+	b := d.startBatches(t)
+	b.grace = time.Second
+	log := b.log(newNumbers(t))
+	hung, err := d.Open(t).BeginTx(b.ctx, nil)
+	must(t, err)
+	_, err = hung.Exec("INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES ('" + b.room("b") + "', 1, 1, 0)")
+	must(t, err)
+	done := make(chan error, 1)
+	go func() {
+		_, err := log.AppendBatch(b.ctx, slices.Concat(b.entries("a", "m", 2), b.entries("b", "m", 2), b.entries("c", "m", 2)))
+		done <- err
+	}()
+	testenv.Eventually(t, Timeout/4, "the other conversations are stored", func() bool {
+		latest, err := log.Latest(b.ctx, []string{b.room("a"), b.room("c")})
+		return err == nil && len(latest) == 2
+	})
+	must(t, hung.Rollback())
+	must(t, <-done)
+	for _, room := range []string{"a", "b", "c"} {
+		b.hasRows(b.room(room), "1:m0= 2:m1=")
+	}
+}
