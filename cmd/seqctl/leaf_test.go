@@ -21,6 +21,24 @@ func TestImportSeedsSegmentGeneratorsOrPointsThemOut(t *testing.T) {
 	expectRun(t, server, "a,9000000000000000000\n", "import - --segments", 1, "nothing was imported")
 }
 
+func TestImportOfSegmentsRefusesAGeneratorInUseOrInAnotherSpace(t *testing.T) {
+	t.Parallel()
+	const table = "biz_tag,max_id\nfresh,900\norders,52000\n"
+	server := startUpgraded(t, cluster.Options{Stores: 1})
+	expectRun(t, server, "", "id new segment --name orders -o json", 0, `"1"`)
+	expectRun(t, server, table, "import - --segments", 1, "nothing was imported", "advance ids/orders/segment --to 52000")
+	expectRun(t, server, "", "id new segment --name orders --above 52000", 2, "--space conv advance ids/orders/segment --to 52000")
+	expectRun(t, server, table, "import - --segments --if-missing", 0, "1 raised")
+	expectRun(t, server, "", "--space conv advance ids/orders/segment --to 52000", 0)
+	expectRun(t, server, table, "import - --segments", 0, "2 unchanged")
+
+	expectRun(t, server, "", "space add old:name", 0)
+	expectRun(t, server, table, "--space old import - --segments", 1, "use the space conv")
+	expectRun(t, server, "", "--space old advance ids/bills/segment --to 70", 0)
+	expectRun(t, server, "bills,50\n", "import - --segments", 1, "has reached 70 in the space old")
+	expectRun(t, server, "bills,50\n", "--space old import - --segments", 0, "1 unchanged")
+}
+
 func TestSnowflakeWorkersStayInTheirRangeAfterARestore(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()

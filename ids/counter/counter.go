@@ -94,6 +94,16 @@ func Seed(ctx context.Context, c *client.Client, space, key string, above int64)
 	return seeded[0].Current, nil
 }
 
+// Reached returns the value of a generator's counter, or 0 if it is unused. Like Seed, it fails if the generator must
+// not start above the number in this space.
+func Reached(ctx context.Context, c *client.Client, space, key string, above int64) (int64, error) {
+	in := counter{c, space, &sync.Map{}}
+	if err := in.checkSpace(ctx, key, above); err != nil {
+		return 0, err
+	}
+	return in.highest(ctx, space, key)
+}
+
 func (c counter) alloc(ctx context.Context, key string, n uint32, opts ...client.CallOption) (uint64, error) {
 	if err := c.checkSpace(ctx, key, 0); err != nil {
 		return 0, err

@@ -70,7 +70,7 @@ func (m Message) Seed(ctx context.Context, c *client.Client, space, name string)
 		return err
 	}
 	return fmt.Errorf("above %d is %w: the generator %q is in use, at %d, and running generators would go on issuing lower IDs: "+
-		"start a new name above %[1]d and use only that, or run \"seqctl --space %[5]s advance %[6]s %[1]d\" and send above with every request",
+		"start a new name above %[1]d and use only that, or run \"seqctl --space %[5]s advance %[6]s --to %[1]d\" and send above with every request",
 		m.above, ids.ErrInvalid, name, current, space, key)
 }
 

@@ -18,7 +18,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/counterfile"
 	"github.com/seqsvr/seqsvr/cmd/internal/spool"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/ids"
 	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -186,6 +185,9 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 		err = im.checkSpaces()
 	}
 	if err == nil {
+		err = im.checkGenerators(ctx, cl)
+	}
+	if err == nil {
 		err = im.checkJumps(ctx)
 	}
 	if err == nil {
@@ -274,20 +276,6 @@ func (im *importing) add(row counterfile.Row) error {
 		Space: s.space.ID, Position: id.Position(), Key: text, IsFingerprint: row.Fingerprint != "",
 		Number: row.Number, Line: row.Line, Identity: row.Identity,
 	})
-}
-
-// segmentRow replaces the name of a segment generator by the key of its counter.
-func segmentRow(row counterfile.Row) counterfile.Row {
-	switch {
-	case row.Err != nil:
-	case row.IsField:
-		row.Err = errors.New("a segment generator has no fields")
-	case row.Number > ids.SegmentFloorMax:
-		row.Err = fmt.Errorf("%d is too large for segment IDs: want at most 2^62", row.Number)
-	default:
-		row.Key, row.Err = ids.SegmentKey(row.Key)
-	}
-	return row
 }
 
 // expectsUIDs reports whether the header promises uids, and the user has not said otherwise.
