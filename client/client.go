@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/backoff"
+	"github.com/seqsvr/seqsvr/internal/innode"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -76,7 +77,8 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	c.routes = newRoutes(&o, slices.Clone(servers), cached)
 	c.pool = newPool(c.base, &o, c.routes)
 	c.routes.pool = c.pool
-	if t, ok := o.transport.(identifyingTransport); ok {
+	// A node knows its cluster, whatever has become of the addresses in its configuration.
+	if t, ok := o.transport.(identifyingTransport); ok && !innode.Marked(ctx) {
 		c.routes.seeds = seedCheck{identify: t.identify, turn: o.rand.intN(len(servers)), misses: map[string]int{}}
 	}
 	c.watches = newWatchHub(c)

@@ -30,7 +30,7 @@ const (
 
 // seedCheck is the state of the periodic check of the seeds' cluster ID.
 type seedCheck struct {
-	// identify returns the cluster ID at an address, or "". It is nil if the transport cannot ask.
+	// identify returns the cluster ID at an address, or "". It is nil if the client does not ask.
 	identify func(ctx context.Context, addr string) string
 	// due is the time of the next check, as monotonic.UnixNano returns it. It is 0 before the client's first call.
 	due atomic.Int64
@@ -70,14 +70,14 @@ func (t framesTransport) identify(ctx context.Context, addr string) (id string) 
 }
 
 // checkSeedsIfDue starts a check of the seeds if a check is due. It is called only when the client works for a call or
-// a watch, so an idle client sends nothing. A client with a configured ID needs no check while its cluster answers.
+// a watch, so an idle client sends nothing.
 func (r *routes) checkSeedsIfDue(now time.Time) {
 	s, at := &r.seeds, monotonic.UnixNano(now)
 	due := s.due.Load()
 	if at < due || !s.due.CompareAndSwap(due, at+int64(seedCheckEvery)) {
 		return
 	}
-	if due != 0 && s.identify != nil && r.opts.clusterID == "" {
+	if due != 0 && s.identify != nil {
 		r.spawn(func() { r.checkSeeds(false) })
 	}
 }
@@ -164,7 +164,7 @@ func (r *routes) nextSeedNamesOther(seeds []string, own string) bool {
 	}
 	if r.seeds.misses[seed]++; r.seeds.misses[seed] == seedMisses && r.base.Err() == nil {
 		r.opts.clusterLog.Warn("a dialled address does not confirm the cluster's id, so the client may miss a change "+
-			"of clusters; check the address, or use WithClusterID", "address", seed, "held", own, "got", other)
+			"of clusters; check the address", "address", seed, "held", own, "got", other)
 	}
 	return other != ""
 }

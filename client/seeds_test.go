@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/innode"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
 )
@@ -118,6 +119,29 @@ func TestClientFailsOnlyWhileMostSeedsNameAnotherCluster(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestClientWithAClusterIDFailsAlthoughItsClusterStillAnswers(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := newRepointed()
+		c := r.client(t, discardLog, client.WithClusterID("id-1"))
+		work(t, c, 20)
+		r.point(threeSeeds...)
+		if err := firstFailure(t, c, 20); !errors.Is(err, client.ErrWrongCluster) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestClientOfANodeHoldsNoVote(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := newRepointed()
+		foreign := client.Identifying{Transport: r, Identify: func(context.Context, string) string { return "id-2" }}
+		c, err := client.Dial(innode.Mark(t.Context()), threeSeeds, discardLog, client.WithTransport(foreign))
+		testenv.Must(t, err)
+		defer c.Close()
+		testenv.Must(t, firstFailure(t, c, 20))
+	})
 }
 
 func TestWaitingCallFailsOnceItsClusterHasBeenReplaced(t *testing.T) {

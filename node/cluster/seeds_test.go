@@ -61,8 +61,8 @@ func TestBusyClientFailsIfMostOfItsSeedsLeadToAnotherCluster(t *testing.T) {
 	staying := map[string]*client.Client{
 		"half of its seeds moved": dial([]string{moved.Addr(), stays.Addr()}),
 		"its seed leads to both":  dial([]string{mixed.Addr()}),
-		"it has a cluster ID":     dial([]string{moved.Addr()}, client.WithClusterID(oldID)),
 	}
+	pinned := dial([]string{moved.Addr()}, client.WithClusterID(oldID))
 	dial([]string{idleSeed.Addr()})
 	watchEnded := make(chan error, 1)
 	go func() {
@@ -86,7 +86,8 @@ func TestBusyClientFailsIfMostOfItsSeedsLeadToAnotherCluster(t *testing.T) {
 			}
 		}
 		_, err := failing.Current(t.Context(), client.UID(1))
-		return errors.Is(err, client.ErrWrongCluster) && time.Since(began) > 11*time.Second
+		_, pinnedErr := pinned.Current(t.Context(), client.UID(1))
+		return errors.Is(err, client.ErrWrongCluster) && errors.Is(pinnedErr, client.ErrWrongCluster) && time.Since(began) > 11*time.Second
 	})
 	if n := idleSeed.accepted.Load() - idleConnections; n > 0 {
 		t.Errorf("an idle client made %d connections", n)

@@ -27,6 +27,11 @@ type stubNode struct {
 	table                                 fields
 	foreign, hangs, hidesRoutes, refuses  atomic.Bool
 	connections, requests, tokens, allocs atomic.Int32
+	// heads counts the HEAD requests. A seed gets each on a connection of its own, as a check of its cluster.
+	heads atomic.Int32
+	// ordinals numbers the connections by their remote addresses. allocOrdinal is that of the latest allocation.
+	ordinals     sync.Map
+	allocOrdinal atomic.Int32
 	// script, unless it is nil, sees each request first, and reports whether it has answered.
 	script atomic.Pointer[func(http.ResponseWriter, *http.Request) bool]
 	// Handshakes wait while this is locked.
@@ -39,9 +44,9 @@ func newStubNode(t *testing.T, host string) *stubNode {
 	n := &stubNode{}
 	n.Server = &httptest.Server{Listener: listener, Config: &http.Server{
 		Handler: n, ErrorLog: log.New(io.Discard, "", 0),
-		ConnState: func(_ net.Conn, state http.ConnState) {
+		ConnState: func(c net.Conn, state http.ConnState) {
 			if state == http.StateNew {
-				n.connections.Add(1)
+				n.ordinals.Store(c.RemoteAddr().String(), n.connections.Add(1))
 			}
 		},
 	}}
@@ -59,6 +64,9 @@ func (n *stubNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	text, _ := io.ReadAll(r.Body)
 	json.Unmarshal(text, &body)
 	n.requests.Add(1)
+	if r.Method == http.MethodHead {
+		n.heads.Add(1)
+	}
 	if r.Header.Get("Authorization") != "" {
 		n.tokens.Add(1)
 	}
@@ -74,6 +82,8 @@ func (n *stubNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 	case r.URL.Path == "/v1/alloc":
 		n.allocs.Add(1)
+		ordinal, _ := n.ordinals.Load(r.RemoteAddr)
+		n.allocOrdinal.Store(ordinal.(int32))
 		var results []fields
 		for _, key := range body.Keys {
 			results = append(results, fields{"key": key, "first": 1, "count": 1, "prev": 0, "replayed": false})

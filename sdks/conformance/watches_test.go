@@ -64,7 +64,15 @@ func TestWatchOfAGateway(t *testing.T) {
 		s.ok("watch", fields{"keys": keys}, nil)
 		s.awaitValues("all rooms", want)
 
-		bytesBefore, established := r.bytes.Load(), r.accepted.Load()
+		established := r.accepted.Load()
+		time.Sleep(2 * time.Second) // A connection that has checked the seed is no stream, and ends by then.
+		var streams []int64
+		for number := range established {
+			if _, ended := r.ended.Load(number + 1); !ended {
+				streams = append(streams, number+1)
+			}
+		}
+		bytesBefore := r.bytes.Load()
 		random, tick := testenv.Rand(1, 0), time.Tick(100*time.Millisecond)
 		for i := range joins {
 			<-tick
@@ -84,9 +92,9 @@ func TestWatchOfAGateway(t *testing.T) {
 		if each > joinBytesMax {
 			t.Errorf("a join took %d bytes, want at most %d", each, joinBytesMax)
 		}
-		for number := range established {
-			if _, ended := r.ended.Load(number + 1); ended {
-				t.Errorf("the established stream %d was closed", number+1)
+		for _, number := range streams {
+			if _, ended := r.ended.Load(number); ended {
+				t.Errorf("the established stream %d was closed", number)
 			}
 		}
 		streamsAtMost := func(limit int64) {

@@ -215,10 +215,10 @@ export class Cluster {
   async send(node: Node, request: Request): Promise<string> {
     try {
       const text = await this.exchange(node, request);
-      this.discovery?.heard(node, request, false);
+      this.#heard(node, request, false);
       return text;
     } catch (error) {
-      if (!request.signal?.aborted) this.discovery?.heard(node, request, error instanceof Failure && error.silent);
+      if (!request.signal?.aborted) this.#heard(node, request, error instanceof Failure && error.silent);
       throw error;
     }
   }
@@ -230,7 +230,7 @@ export class Cluster {
     if (this.otherCluster !== undefined) throw this.#wrongCluster();
     const onStream = (reply: Head) => {
       this.#accept(node, reply);
-      this.discovery?.heard(node, request, false);
+      this.#heard(node, request, false);
     };
     const { reply, text } = await this.#transport.send(
       node.endpoint,
@@ -273,12 +273,17 @@ export class Cluster {
 
   /** Runs for each piece of a watch's stream, and throws if the stream must end. */
   checkStream(): void {
-    if (this.discovers) this.seedCheck?.startIfDue();
+    this.seedCheck?.startIfDue();
     if (this.otherCluster !== undefined) throw this.#wrongCluster();
   }
 
   close(): void {
     this.#transport.close();
+  }
+
+  #heard(node: Node, request: Request, silent: boolean): void {
+    this.discovery?.heard(node, request, silent);
+    if (!request.exchange?.reply?.congested) this.seedCheck?.startIfDue();
   }
 
   #wrongCluster(): Failure {

@@ -39,7 +39,6 @@ export class Discovery {
     const { routes, congested = false } = request.exchange?.reply ?? {};
     const now = performance.now();
     this.#checkNodes(now, silent);
-    if (!congested) this.cluster.seedCheck?.startIfDue();
     if (!routes || now < this.#fetchAt) return;
     const lag = this.#lag(routes);
     const wantsPoll = now >= this.#pollAt && !congested && (lag < 0 || this.#lacksSet());

@@ -15,7 +15,7 @@ const failuresBeforeWarning = 3;
  * at another cluster, because calls go to discovered nodes, or use connections from before the change.
  */
 export class SeedCheck {
-  /** Undefined until the client has learned its cluster's ID. */
+  /** Undefined until the client has its cluster's ID, and has made a request. */
   #dueAt: number | undefined;
   #suspectAt = -Infinity;
   #running = false;
@@ -29,8 +29,8 @@ export class SeedCheck {
 
   /** Asks the next seed, and the others only if that one names another cluster. */
   startIfDue(): void {
-    const { pinned, clusterId, seeds } = this.cluster;
-    if (pinned || clusterId === undefined) return;
+    const { clusterId, seeds } = this.cluster;
+    if (clusterId === undefined) return;
     const now = performance.now();
     this.#dueAt ??= now + interval;
     if (now < this.#dueAt || this.#running) return;
@@ -75,7 +75,7 @@ export class SeedCheck {
     } catch (error) {
       const failures = (this.#failures.get(seed) ?? 0) + 1;
       this.#failures.set(seed, failures);
-      if (failures === failuresBeforeWarning && !this.cluster.closed && !this.cluster.pinned) {
+      if (failures === failuresBeforeWarning && !this.cluster.closed) {
         const problem = `${failures} checks of the seed ${seed.endpoint.name} have failed in a row`;
         const risk = "so the client may not notice a move to another cluster";
         process.emitWarning(`${problem}, ${risk}: ${(error as Error).message}`, "SeqsvrWarning");

@@ -44,10 +44,10 @@ test("a busy client asks one seed after another, on a new connection and without
   assert.ok(checks(front).every(({ url, headers }) => url === "/v1/" && !headers.authorization));
 });
 
-test("no check starts with a configured ID, during congestion, or while another one runs", async (t) => {
-  for (const cause of ["pinned", "congested", "running"]) {
+test("no check starts during congestion, or while another one runs", async (t) => {
+  for (const cause of ["congested", "running"]) {
     await t.test(cause, async (t) => {
-      const { skip, old, front, chat } = await routed(t, 1, cause === "pinned" ? { clusterId: "old" } : {});
+      const { skip, old, front, chat } = await routed(t, 1);
       old.intercept = ({ method }, response) => {
         if (cause === "congested") response.setHeader("Seqsvr-Congested", "1");
         return method === "HEAD";
@@ -89,6 +89,21 @@ test("a seed in the routes is checked although its old connections still answer"
     callUntil(chat, () => (skip(1000), false)),
     wrongCluster,
   );
+});
+
+test("a client with a configured ID, or without discovery, checks its seed too", async (t) => {
+  const skip = skewClock(t);
+  for (const options of [{ clusterId: "old" }, { discovery: false }]) {
+    const [old, next] = [await mockCluster(t, "old"), await mockCluster(t, "new")];
+    const seed = await relay(t, old.nodes[0]);
+    const chat = connect(t, [seed], options).space("chat");
+    await callUntil(chat, () => (skip(1000), allocs(old.nodes[0]) >= 30));
+    seed.to = next.nodes[0];
+    await assert.rejects(
+      callUntil(chat, () => (skip(1000), false)),
+      wrongCluster,
+    );
+  }
 });
 
 test("a minority of foreign seeds, or a reply without an ID, changes nothing", async (t) => {

@@ -133,10 +133,12 @@ async def test_congestion_starts_no_check():
         assert seed.accepted <= before + 1
 
 
-async def test_a_configured_cluster_needs_no_check():
-    async with routed(1, 1, cluster_id="one") as (client, (seed,), _):
-        await repeat(0.3, calls(client))
-        assert seed.count("HEAD") == 0
+@pytest.mark.parametrize("options", [{"cluster_id": "one"}, {"discovery": False}], ids=["configured", "undiscovered"])
+async def test_every_client_notices_a_balancer_that_keeps_old_connections(options):
+    async with stubs(1) as (seed,), client_of(seed, **options) as client:
+        await repeat(0.2, calls(client))
+        seed.cluster = "two"
+        assert (await first_refusal(client)).kind == "wrong_cluster"
 
 
 async def test_a_seed_whose_checks_keep_failing_causes_one_warning_for_each_run_of_failures(caplog):

@@ -47,8 +47,6 @@ class Discovery:
         """Learns from a request. If it was `silent`, the client may soon need every address."""
         now = monotonic()
         self._check_nodes(now, silent)
-        if not request.congested:
-            self._transport.check_seeds()
         if len(request.routes) < 3 or now < self._fetch_at:
             return
         lag = 0 if request.routes == self._up_to_date else self._lag(request.routes)

@@ -19,9 +19,9 @@ class Remote:
         self._coalescer = Coalescer(self._transport, router)
         self._discovery = Discovery(self._transport, router)
         self._seed_check = SeedCheck(self._transport, router)
-        self._transport.suspect_seeds = self._seed_check.suspect
+        self._transport.check_seeds, self._transport.suspect_seeds = self._seed_check.start_if_due, self._seed_check.suspect
         if nodes.discovers:
-            self._transport.heard, self._transport.check_seeds = self._discovery.heard, self._seed_check.start_if_due
+            self._transport.heard = self._discovery.heard
         self.submit = self._coalescer.submit
 
     def feed(self, space: str, sink: Sink) -> Feed:

@@ -40,7 +40,7 @@ class SeedCheck:
     def start_if_due(self) -> None:
         """Asks the next seed, and the others only if that one names another cluster."""
         now = monotonic()
-        if now >= self._due and not self._asking and self._nodes.cluster_id and not self._nodes.pinned:
+        if now >= self._due and not self._asking and self._nodes.cluster_id:
             self._due = now + CHECK_EVERY
             self._ask(next(self._turns), Counter(), first=True)
 
@@ -69,7 +69,7 @@ class SeedCheck:
             self._failures[seed] = 0
         except (OSError, ValueError) as error:  # Calls may bypass the seed, so only a warning shows this.
             self._failures[seed] += 1
-            if self._failures[seed] == FAILURES_BEFORE_WARNING and not self._nodes.pinned:
+            if self._failures[seed] == FAILURES_BEFORE_WARNING:
                 problem = f"{FAILURES_BEFORE_WARNING} checks of the seed {seed.endpoint} have failed in a row"
                 log.warning("%s, so the client may not notice a move to another cluster: %s", problem, error)
             return

@@ -77,6 +77,8 @@ class Transport:
             else:
                 self.nodes.avoid(node, seconds)
             self.heard(request, seconds == AVOID_SILENT)
+            if not request.congested:
+                self.check_seeds()
         if request.connection is None:
             return
         address = request.connection.address
@@ -251,6 +253,8 @@ class Transport:
         request.routes = fields.get("seqsvr-routes", "").split()
         if not request.background:
             self.heard(request, False)
+            if not request.congested:
+                self.check_seeds()
         if connection.reply.status != 200:
             return
         if self.nodes.pinned and not fields.get(CLUSTER_HEADER):

@@ -162,7 +162,7 @@ final class Cluster {
         pool = new Pool(options.maxIdleMillis);
         discoveryIsExplicit = "on".equals(options.discovery);
         seedCheck = new SeedCheck(this, options.seedCheckMillis);
-        discovery = proxied || "off".equals(options.discovery) ? null : new Discovery(this, seedCheck);
+        discovery = proxied || "off".equals(options.discovery) ? null : new Discovery(this);
     }
 
     /** Returns the node that gets all requests without a route until it fails. Any node serves any key. */
@@ -294,8 +294,17 @@ final class Cluster {
         } else {
             choice.avoid(Threads.now(), node, failure);
         }
-        if (discovery != null && failure.silent()) { // Discovery has heard any other reply already.
-            discovery.heard(node, Hints.NONE, true);
+        if (failure.silent()) { // Any other reply has been heard already.
+            heard(node, Hints.NONE, true);
+        }
+    }
+
+    private void heard(Node node, Hints hints, boolean silent) {
+        if (discovery != null) {
+            discovery.heard(node, hints, silent);
+        }
+        if (!hints.congested() && !isClosed()) {
+            seedCheck.startIfDue(Threads.now());
         }
     }
 
@@ -349,8 +358,8 @@ final class Cluster {
             answered = true;
             Hints hints = Hints.of(connection);
             onHints.accept(hints);
-            if (discovery != null && !request.isBackground()) {
-                discovery.heard(node, hints, false);
+            if (!request.isBackground()) {
+                heard(node, hints, false);
             }
             String replyId = connection.header("seqsvr-cluster-id");
             if (status == 200 && request.path.startsWith("/v1/")) { // only the API names its cluster
@@ -410,9 +419,8 @@ final class Cluster {
         }
     }
 
-    /** Tells whether the client has a cluster ID that the application has not configured. */
-    boolean hasLearnedId() {
-        return !pinned && !clusterId.isEmpty();
+    boolean hasId() {
+        return !clusterId.isEmpty();
     }
 
     boolean isForeign(String id) {
@@ -426,9 +434,7 @@ final class Cluster {
 
     /** Runs for each event of a watch's stream, and throws if the stream must end. */
     void checkStream() throws IOException {
-        if (discovery != null) {
-            seedCheck.startIfDue(Threads.now());
-        }
+        seedCheck.startIfDue(Threads.now());
         if (otherCluster != null) {
             throw new IOException("the seeds lead to another cluster");
         }

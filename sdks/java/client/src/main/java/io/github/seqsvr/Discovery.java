@@ -21,7 +21,6 @@ final class Discovery {
 
     private final Cluster cluster;
     private final Router router;
-    private final SeedCheck seedCheck;
     // The monitor guards these fields, and those of each node's checks.
     private long mapVersion;
     private List<Json> spaces = List.of();
@@ -37,10 +36,9 @@ final class Discovery {
     /** The fetches since a table last brought what a reply had announced. */
     private int polls;
 
-    Discovery(Cluster cluster, SeedCheck seedCheck) {
+    Discovery(Cluster cluster) {
         this.cluster = cluster;
         router = cluster.router;
-        this.seedCheck = seedCheck;
     }
 
     /** Learns from a request. If it was {@code silent}, the client may soon need every address. */
@@ -50,9 +48,6 @@ final class Discovery {
         }
         long now = Threads.now();
         checkNodes(now, silent);
-        if (!hints.congested()) {
-            seedCheck.startIfDue(now);
-        }
         if (hints.set().isEmpty() || now < fetchAt) {
             return;
         }

@@ -45,7 +45,7 @@ final class SeedCheck {
         if (dueAt == Threads.NEVER) {
             dueAt = now + everyMillis;
         }
-        if (now < dueAt || asking.get() > 0 || !cluster.hasLearnedId()) {
+        if (now < dueAt || asking.get() > 0 || !cluster.hasId()) {
             return;
         }
         dueAt = now + everyMillis;
@@ -95,8 +95,7 @@ final class SeedCheck {
             failures.remove(seed);
             return steady || !cluster.isForeign(id) ? id : null;
         } catch (IOException | RuntimeException e) { // Calls may bypass the seed, so only a warning shows this.
-            boolean warns = cluster.hasLearnedId() && !cluster.isClosed();
-            if (failures.merge(seed, 1, Integer::sum) == FAILURES_BEFORE_WARNING && warns) {
+            if (failures.merge(seed, 1, Integer::sum) == FAILURES_BEFORE_WARNING && !cluster.isClosed()) {
                 String problem = FAILURES_BEFORE_WARNING + " checks of the seed " + seed.name + " have failed in a row";
                 String risk = ", so the client may not notice a move to another cluster: ";
                 SeqsvrClient.LOG.log(System.Logger.Level.WARNING, problem + risk + e);

@@ -286,11 +286,15 @@ class DiscoveryTest {
     }
 
     @Test
-    void aClientWithAClusterIdNeverAsksItsSeed() throws Exception {
-        MockCluster cluster = new MockCluster("one", 0);
-        Relay seed = cluster.relay();
-        callFor(routed(cluster, options(seed).clusterId("one")), 4 * CHECK_EVERY);
-        assertEquals(List.of(), cluster.requests("/v1/", seed.address));
+    void aClientWithAClusterIdOrWithoutDiscoveryAsksItsSeedToo() throws Exception {
+        for (boolean configured : List.of(true, false)) {
+            MockCluster before = new MockCluster("before", 0);
+            Relay seed = before.relay();
+            Space conv = open(configured ? options(seed).clusterId("before") : options(seed).discovery(false));
+            awaitChecks(conv, before, seed.address);
+            seed.target = new MockCluster("after", 0).node;
+            callUntilRefused(conv);
+        }
     }
 
     /** The host 127.1 stands for another machine: it is not among the loopback literals, but Java connects to it. */
