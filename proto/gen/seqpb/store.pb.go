@@ -432,9 +432,6 @@ type NodeReport struct {
 	BackupCovers   bool   `protobuf:"varint,21,opt,name=backup_covers" json:"backup_covers,omitempty"`
 	BackupOutdated string `protobuf:"bytes,22,opt,name=backup_outdated" json:"backup_outdated,omitempty"`
 
-	// Store: on an empty directory it would bootstrap a Set by itself.
-	BootstrapsAlone bool `protobuf:"varint,23,opt,name=bootstraps_alone" json:"bootstraps_alone,omitempty"`
-
 	// Store: the interval of its scheduled backups, 0 without any; the age of the newest;
 	// and why the last attempt failed, or that the newest file is gone.
 	BackupEveryMs uint64 `protobuf:"varint,50,opt,name=backup_every_ms" json:"backup_every_ms,omitempty"`
@@ -576,13 +573,6 @@ func (x *NodeReport) GetBackupOutdated() string {
 		return x.BackupOutdated
 	}
 	return ""
-}
-
-func (x *NodeReport) GetBootstrapsAlone() bool {
-	if x != nil {
-		return x.BootstrapsAlone
-	}
-	return false
 }
 
 func (x *NodeReport) GetBackupEveryMs() uint64 {
