@@ -132,9 +132,11 @@ func TestTruncatedTableCanBeExportedAgain(t *testing.T) {
 	t.Parallel()
 	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
 	const start = " name | seq\n------+-----\n a    |  50\n"
-	expectRun(t, server, start+" b    | 7", "import -", 1, "export it again, or add the line break")
-	expectRun(t, server, start+"(2 rows)\n", "import -", 1, "export it again, or remove the footer")
-	expectRun(t, server, start+" b    | 700\n(2 rows)\n", "import -", 0)
+	expectRun(t, server, start+" b    | 7", "import - --blanks trim", 1, "export it again, or add the line break")
+	expectRun(t, server, start+"(2 rows)\n", "import - --blanks trim", 1, "export it again, or remove the footer")
+	expectRun(t, server, start+" b    | 700\n(2 rows)\n", "import -", 1, "pass --blanks trim", "nothing was imported")
+	expectRun(t, server, start+" b    | 700\n(2 rows)\n", "import - --blanks trim", 0)
+	expectRun(t, server, " uid | seq\n-----+-----\n 7   |  50\n", "import -", 0)
 	expectRun(t, server, "", "-o json --space conv alloc a b", 0, `"first":51,`, `"first":701,`)
 }
 

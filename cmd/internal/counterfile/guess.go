@@ -35,6 +35,10 @@ func (r *Reader) guessAt(rec record, column int) error {
 		return fmt.Errorf("key %+.140q begins with a byte-order mark: remove the marks from concatenated files, or put the key in quotes", c.text)
 	case r.options.Blanks == "" && c.isPadded() && !r.isAlignment(c) && !r.isSpacing(rec, column):
 		return fmt.Errorf("key %+.140q has blanks around it: %s", c.written, r.blanksRemedy())
+	case r.options.Blanks == "" && r.mayHideBlanks(rec, column):
+		return fmt.Errorf("key %+.140q is padded for display, which hides spaces at the end of a name: %s", c.text, r.blanksRemedy())
+	case r.options.Blanks == keepBlanks && r.aligned && c.isPadded():
+		return fmt.Errorf("key %+.140q would keep the table's padding: %s", c.written, r.blanksRemedy())
 	case tabsAsText && !c.quoted && strings.Contains(c.text, `\`) && mysqlEscaped.MatchString(c.text):
 		return fmt.Errorf("key %#.140q may contain backslash escapes: %s", c.text, ifFromMySQL)
 	case r.delimiter == "\t" && c.quoted && r.quotesUnusual:
@@ -53,6 +57,17 @@ func (r *Reader) isAlignment(c cell) bool {
 	return r.aligned && onlySpaces && (!indented || c.text == "")
 }
 
+// mayHideBlanks reports whether the padding of a table's cell may begin with spaces of the key. Only one space,
+// before a column's edge, is certainly padding.
+func (r *Reader) mayHideBlanks(rec record, column int) bool {
+	c := rec.at(column)
+	rest := c.written
+	if column < len(rec.cells)-1 {
+		rest = strings.TrimSuffix(rest, " ")
+	}
+	return r.aligned && c.text != "" && strings.HasSuffix(rest, " ")
+}
+
 // isSpacing reports whether the spaces around a key are the style of a file that was typed by hand. They are if the
 // column's header or the row's number has a space on the same side, which no export writes.
 func (r *Reader) isSpacing(rec record, column int) bool {
@@ -65,6 +80,9 @@ func (r *Reader) isSpacing(rec record, column int) bool {
 
 func (r *Reader) blanksRemedy() string {
 	const choice = "pass --blanks keep if they belong to the name, or --blanks trim"
+	if r.aligned {
+		return "export CSV, or pass --blanks trim if no name begins or ends with a space"
+	}
 	if r.delimiter == "\t" {
 		return "pass --key-format escaped for the output of mysql -B or COPY; otherwise " + choice
 	}

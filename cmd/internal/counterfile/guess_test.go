@@ -81,13 +81,15 @@ func TestGuessNamesTheKeyAndTheRemedy(t *testing.T) {
 		{"#HELP!\t7\n", "", "#HELP!", "--key-format escaped"},
 		{`\N` + "\t7\n", escapedKeys, `\N`, "remove it"},
 		{aligned + "  hr |   7\n", textKeys, "  hr ", "--blanks trim"},
+		{aligned + " hr  |   7\n", "", `"hr"`, "export CSV, or pass --blanks trim"},
+		{" seq | key\n-----+----\n   7 | hr \n", "", `"hr"`, "export CSV, or pass --blanks trim"},
 	} {
 		if _, err := readNames(c.text, c.format); !strings.Contains(fmt.Sprint(err), c.key) || !strings.Contains(fmt.Sprint(err), c.remedy) {
 			t.Errorf("%q: got %v, want %s and %s", c.text, err, c.key, c.remedy)
 		}
 	}
 	for text, format := range map[string]string{
-		aligned + " a   |   1\n   7 |   2\n": "", "a, 1\r\n\r\nb, 2\r\n": "", "a,1\r\rb,2\r": "", "a\t1\rb\t2\r": escapedKeys,
+		aligned + " abc |   1\n   7 |   2\n": "", "a, 1\r\n\r\nb, 2\r\n": "", "a,1\r\rb,2\r": "", "a\t1\rb\t2\r": escapedKeys,
 		"key , seq\na , 1\nb , 2\n": "", `CORP\ann` + "\t1\nb\t2\n": textKeys, "a\t1\r\nb\t2\r\n": escapedKeys,
 	} {
 		if names, err := readNames(text, format); err != nil || len(names) != 2 {
@@ -108,4 +110,14 @@ func TestBlanksAreKeptOrTrimmedAsTheUserSays(t *testing.T) {
 	const text = "sales ,7\n\" hr\",4\n"
 	expectRows(t, text, Options{Blanks: keepBlanks}, "sales =7  hr=4")
 	expectRows(t, text, Options{Blanks: trimBlanks}, "sales=7  hr=4")
+}
+
+func TestPaddingOfATableIsNeverKept(t *testing.T) {
+	for blanks, refused := range map[string]bool{keepBlanks: true, trimBlanks: false} {
+		r, err := NewReader(strings.NewReader(" key | seq\n-----+----\n abc |   1\n"), Options{Blanks: blanks})
+		testenv.Must(t, err)
+		if err := r.Each(func(row Row) error { return row.Guess }); (err != nil) != refused {
+			t.Errorf("--blanks %s: %v", blanks, err)
+		}
+	}
 }
