@@ -156,8 +156,10 @@ func (s *cutoverStart) nameSpace(a *app.App, c *cobra.Command, t *client.Table) 
 		return "", fmt.Errorf("the Redis ports would not serve these keys after SELECT %d: set redis_databases to %[1]d=uid+conv on every AllocSvr "+
 			"(keep its other entries), or switch the applications to database 0 and pass --ignore-db", n)
 	}
-	remedy := "end this cutover with --abandon, " + rediskey.MapToChat(n) + ", and start it again"
-	rediskey.WarnIfChatIsPassedOver(a.Err, t.Spaces, db.Names.Name, remedy)
+	if !c.Flags().Changed("db") && dbs.PassesOverChat(t.Spaces) {
+		return "", fmt.Errorf("the names would go to space %s, and start at 1 in space chat: nothing was changed: "+
+			"if your applications count there, %s, and start again; otherwise pass --db 0", db.Names.Name, rediskey.MapToChat(0))
+	}
 	return db.Names.Name, nil
 }
 

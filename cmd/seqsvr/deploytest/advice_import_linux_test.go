@@ -22,10 +22,11 @@ func TestAdviceOfImportAndCutover(t *testing.T) {
 			n.startOldRedis()
 			node, cutover := n.serve(withChat), ctlAt(1)+"cutover "
 			start := cutover + "start --redis 10.0.0.5:6379 --pattern 'order:*' --yes"
-			warning := n.run(start, "would start at 1 in space chat")
+			refusal := n.advice(start, ".*start at 1 in space chat.*")
+			n.run(start + " " + n.find(refusal, `otherwise pass (--db 0)`))
 			n.run(port+"INCR order:north", "701")
-			n.run(cutover + "end --yes " + n.find(warning, `end this cutover with (--\w+)`))
-			remap(n, node, warning)
+			n.run(cutover + "end --yes --abandon")
+			remap(n, node, refusal)
 			n.run(start + " 2> warnings; ! grep chat warnings")
 			n.run(cutover + "here --yes;" + cutover + "end --yes")
 			n.run(ctlAt(1)+"--space chat alloc order:north -o json", `"first":702,`)
