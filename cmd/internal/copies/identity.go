@@ -38,7 +38,7 @@ func (l lineage) current(among []*Copy) []*Copy {
 }
 
 // mayBeMeant reports whether an operator who names a folder may want another cluster than the target's
-// own. A node that loses its disk can bootstrap a new cluster by itself, so having data proves nothing. The
+// own. A new cluster may have been created by mistake after a loss, so having data proves nothing. The
 // target's cluster is meant if it is in the folder too, and has run beside the other one, not before it.
 func (l lineage) mayBeMeant(other, own string) bool {
 	inFolder := func(id string) []*Copy {
