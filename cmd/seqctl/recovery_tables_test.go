@@ -151,8 +151,29 @@ func TestRestoreOfOneSetTakesOnlyItsRowsOfAFile(t *testing.T) {
 		_, _, says := ctl(server, strings.Fields(restore+d.write("short.csv", "70,7\n"))...)
 		return strings.Contains(says, "lacks 1 keys")
 	})
-	expectRun(t, server, "", restore+d.write("uid.csv", "7,7\n8,2\n70,9\n"), 0, "skipping 1 rows", "restored and then opened: s2\n", "open again: s2")
+	restore += d.write("uid.csv", "7,7\n8,2\n70,9\n")
+	journal := filepath.Join(d.dir, ".seqsvr-restores.json")
+	var beforeOpening []byte
+	out := &cuedWriter{actions: map[string]func(){"the restore is recorded": func() { beforeOpening, _ = os.ReadFile(journal) }}}
+	code := runUntil(t.Context(), strings.Fields("--server "+server+" "+restore), strings.NewReader(""), out, out)
+	for _, says := range []string{"skipping 1 rows", "restored and then opened: s2\n", "open again: s2"} {
+		if code != 0 || !strings.Contains(out.text.String(), says) {
+			t.Fatalf("exit %d, want %q: %s", code, says, &out.text)
+		}
+	}
 	d.expectNext(server, "uid", "7=8", "8=3", "9=1", "70=8")
+
+	// The file cannot serve a second loss, even if a crash has prevented the journal's last write.
+	testenv.Must(t, os.WriteFile(journal, beforeOpening, 0o600))
+	testenv.Must(t, c.RestartStores(t.Context(), "s2", os.RemoveAll))
+	testenv.Must(t, c.RestartAlloc(1))
+	testenv.Eventually(t, time.Minute, "the refusal of the used file", func() bool {
+		code, _, says := ctl(server, strings.Fields(restore)...)
+		if code == 0 {
+			t.Fatalf("the file has served twice: %s", says)
+		}
+		return strings.Contains(says, "has served the restore of")
+	})
 }
 
 func TestRestoreRefusesFilesForASetWithData(t *testing.T) {

@@ -90,6 +90,10 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	if err := r.counters.Open(); err != nil {
 		return false, err
 	}
+	var unopened []string
+	if disk.ReplaceIsUnfinished(dir) {
+		unopened = []string{r.Store.Node}
+	}
 	if err := r.claimDirectory(); err != nil {
 		return false, err
 	}
@@ -136,7 +140,7 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	}
 	data, g := "the data of "+cmp.Or(since, all[0].AsOf()).Format(time.RFC3339), merged.Meta.Genesis
 	assumed.Announce(out, data)
-	if err := r.counters.Check(out, terms.Seq(assumed.Margin), 0, journal.Served(g.Cluster, g.ClusterID, []string{g.Set})); err != nil {
+	if err := r.counters.Check(out, terms.Seq(assumed.Margin), 0, journal.Served(g.Cluster, g.ClusterID, []string{g.Set}, unopened)); err != nil {
 		return false, err
 	}
 	exception, exports := r.counters.Exception(), r.counters.Exports()
@@ -172,7 +176,7 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	}
 	entry := restores.Entry{
 		TimeMS: now, Cluster: g.Cluster, TargetID: g.ClusterID, Margin: assumed.Margin, Reopened: true,
-		Sets: []string{g.Set}, Exports: exports, Pending: true,
+		Sets: []string{g.Set}, Exports: exports, Pending: []string{r.Store.Node},
 	}
 	aside, err := disk.Replace(dir, func(empty string) error {
 		if err := plan.Build(empty); err != nil {
@@ -184,7 +188,7 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 		return journal.Write()
 	})
 	if err == nil {
-		entry.Pending = false
+		entry.Pending = nil
 		journal.Put(entry)
 		err = journal.Write()
 	}

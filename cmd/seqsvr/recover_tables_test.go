@@ -192,21 +192,33 @@ func TestRecoveryThatForgotTheFileNeedsANewExport(t *testing.T) {
 }
 
 func TestFileServesASetOnceUnlessThatRecoveryWasInterrupted(t *testing.T) {
-	for edit, refused := range map[string]bool{`"sets":["s1"]`: true, `"sets":["s2"]`: false, `"sets":["s1"],"pending":true`: false} {
+	const finished, pending = `"sets":["s1"]`, `"sets":["s1"],"pending":["n1"]`
+	for _, c := range []struct {
+		edit                string
+		unfinished, refused bool
+	}{
+		{finished, false, true}, {finished, true, true}, {`"sets":["s2"]`, false, false},
+		// Without the recovery's leftovers, the node may have served after a crash before the journal's last write.
+		{pending, true, false}, {pending, false, true},
+	} {
+		edit, refused := c.edit, c.refused
 		m, backup := machineWithBackup(t)
 		m.useTable("0,62\n1,7\n")
 		_, err := m.recover(tableMargin, backup, nil)
 		m.must(err)
 		m.lose(m.data)
+		if c.unfinished {
+			m.must(os.MkdirAll(filepath.Join(m.data, "recovery.tmp"), 0o700))
+		}
 		m.must(filepath.WalkDir(filepath.Dir(m.data), func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || filepath.Base(path) != ".seqsvr-restores.json" {
 				return err
 			}
 			text, err := os.ReadFile(path)
-			return errors.Join(err, os.WriteFile(path, []byte(strings.ReplaceAll(string(text), `"sets":["s1"]`, edit)), 0o600))
+			return errors.Join(err, os.WriteFile(path, []byte(strings.ReplaceAll(string(text), finished, edit)), 0o600))
 		}))
 		if _, err := m.recover(tableMargin, backup, nil); (err != nil) != refused || refused && !strings.Contains(err.Error(), "has served") {
-			t.Errorf("with %s in the journal: %v", edit, err)
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }

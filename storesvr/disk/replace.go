@@ -51,6 +51,13 @@ func Replace(dir string, build func(empty string) error) (aside string, err erro
 	return finishReplace(dir)
 }
 
+// ReplaceIsUnfinished reports whether a Replace was interrupted, and no store has opened the directory since.
+func ReplaceIsUnfinished(dir string) bool {
+	staged, _ := exists(filepath.Join(dir, stagingDir))
+	committed, _ := exists(filepath.Join(dir, committedDir))
+	return staged || committed
+}
+
 // FinishReplace completes or discards an interrupted Replace. It fails if the store is running.
 func FinishReplace(dir string) error {
 	lock, err := files.LockDir(dir)

@@ -28,8 +28,9 @@ type Entry struct {
 	Sets []string `json:"sets,omitempty"`
 	// Exports has the modification times of the files of --counters, in Unix nanoseconds.
 	Exports []int64 `json:"exports,omitempty"`
-	// Pending is true until the restore has finished, so that an interrupted one can take its files again.
-	Pending bool `json:"pending,omitempty"`
+	// Pending identifies the closed data that the restore is about to open, until it has finished. A crash can
+	// leave it set although the Sets serve, so the files may be taken again only for that same data.
+	Pending []string `json:"pending,omitempty"`
 }
 
 // Journal lists earlier restores, merged from the journal files in one or more backup directories.
@@ -77,7 +78,9 @@ func readEntries(path string) (entries []Entry, err error) {
 func (j *Journal) Put(e Entry) {
 	for i := range j.entries {
 		if old := &j.entries[i]; old.TimeMS == e.TimeMS && old.TargetID == e.TargetID {
-			old.Margin, old.Pending = max(old.Margin, e.Margin), old.Pending && e.Pending
+			if old.Margin = max(old.Margin, e.Margin); e.Pending == nil {
+				old.Pending = nil
+			}
 			return
 		}
 	}
@@ -132,11 +135,14 @@ func (e Entry) follows(f backup.Summary) bool {
 
 // Served returns the restores after which some Sets of a cluster may have issued numbers. The Sets are about to be
 // restored in the cluster with the given ID. A restore into another cluster concerns them all, because that
-// cluster may have divided the keys differently.
-func (j *Journal) Served(cluster, targetID string, sets []string) (served []Entry) {
+// cluster may have divided the keys differently. unopened identifies their data as in Entry.Pending, if that is
+// known never to have served.
+func (j *Journal) Served(cluster, targetID string, sets, unopened []string) (served []Entry) {
 	for _, e := range j.entries {
+		isOther := func(id string) bool { return id == "" || !slices.Contains(e.Pending, id) }
+		resumed := len(unopened) > 0 && !slices.ContainsFunc(unopened, isOther)
 		changed := e.Sets == nil || slices.ContainsFunc(sets, func(set string) bool { return slices.Contains(e.Sets, set) })
-		if e.Cluster == cluster && (e.TargetID != targetID || changed && !e.Pending) {
+		if e.Cluster == cluster && (e.TargetID != targetID || changed && !resumed) {
 			served = append(served, e)
 		}
 	}

@@ -47,8 +47,18 @@ func (r *restoring) announceEarlier() {
 		"can repeat: for each one, run this command again with --close before writers return\n", strings.Join(r.journal.Paths, ", "))
 }
 
+// closedFoundings returns the bootstrap IDs of the closed Sets. A Set that is lost again gets another.
+func (r *restoring) closedFoundings() (ids []string) {
+	for i := range r.sets {
+		if s := &r.sets[i]; s.Closed != "" {
+			ids = append(ids, s.Said.Founding)
+		}
+	}
+	return ids
+}
+
 // record adds this restore to the journal. It is pending until its Sets are open.
-func (r *restoring) record(at time.Time, pending bool) error {
+func (r *restoring) record(at time.Time, pending []string) error {
 	r.journal.Put(restores.Entry{
 		TimeMS: at.UnixMilli(), Cluster: r.settings().Genesis.Cluster, TargetID: r.clusterID,
 		Margin: r.Margin - r.carried, Reopened: r.reopens(), Sets: r.changed, Exports: r.counters.Exports(), Pending: pending,

@@ -348,7 +348,7 @@ func (r *restoring) closeAll(ctx context.Context) error {
 func (r *restoring) openAll(ctx context.Context) error {
 	now := latestClock(r.sets)
 	// The restore must be on record before the cluster can issue numbers.
-	if err := r.record(now, true); err != nil {
+	if err := r.record(now, r.closedFoundings()); err != nil {
 		return r.incomplete(ctx, err)
 	}
 	fmt.Fprintln(r.Err, "the counters are advanced, and the restore is recorded")
@@ -377,12 +377,12 @@ func (r *restoring) openAll(ctx context.Context) error {
 		}
 		if int64(rep.Margin) > r.Margin {
 			r.Margin = int64(rep.Margin)
-			_ = r.record(now, true) // The last write reports a failure that lasts.
+			_ = r.record(now, r.closedFoundings()) // The last write reports a failure that lasts.
 		}
 		r.Reopened = append(r.Reopened, s.Name)
 	}
 	slices.Sort(r.Reopened)
-	if err := r.record(now, false); err != nil {
+	if err := r.record(now, nil); err != nil {
 		return fmt.Errorf("the restore is done, but its end is not recorded: %w: make a new backup now, and delete any files of --counters", err)
 	}
 	return nil

@@ -78,7 +78,7 @@ func (r *restoring) compareTables(ctx context.Context, routes *client.Table) err
 		r.Counters[t.Space.Name] = t.Tally
 		r.tableRows += t.Tally.New + t.Tally.Ahead
 	}
-	served := r.journal.Served(settings.Genesis.Cluster, r.clusterID, r.changed)
+	served := r.journal.Served(settings.Genesis.Cluster, r.clusterID, r.changed, r.closedFoundings())
 	return r.counters.Check(r.Err, terms.Seq(r.assumed.Margin), terms.Seq(r.carried), served)
 }
 

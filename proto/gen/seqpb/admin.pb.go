@@ -347,6 +347,9 @@ type SetStatus struct {
 
 	// The dropped spaces, which ranges and exact_spaces leave out.
 	DroppedSpaces []string `protobuf:"bytes,64,rep,name=dropped_spaces" json:"dropped_spaces,omitempty"`
+
+	// The Set's bootstrap ID, which changes when all of its stores start empty.
+	Founding string `protobuf:"bytes,65,opt,name=founding" json:"founding,omitempty"`
 }
 
 func (x *SetStatus) Reset() { *x = SetStatus{} }
@@ -542,6 +545,13 @@ func (x *SetStatus) GetDroppedSpaces() []string {
 		return x.DroppedSpaces
 	}
 	return nil
+}
+
+func (x *SetStatus) GetFounding() string {
+	if x != nil {
+		return x.Founding
+	}
+	return ""
 }
 
 type SpaceKeys struct {
