@@ -136,8 +136,8 @@ func (l *Log) checkAppend(messages []addressed) error {
 			if !slices.Contains(l.cfg.Columns, name) {
 				return invalid("the message %q has the column %q, which Config.Columns does not list", m.ID, name)
 			}
-			if !l.storable(value) {
-				return invalid("the column %s of the message %q has a zero byte or invalid UTF-8, which PostgreSQL cannot store", name, m.ID)
+			if !utf8.ValidString(value) || !l.storable(value) {
+				return invalid("the column %s of the message %q is not text: want UTF-8, on PostgreSQL without zero bytes", name, m.ID)
 			}
 		}
 	}

@@ -53,13 +53,13 @@ func (l *Log) spanTable(spans []span) (from string, args []any) {
 	for i, s := range spans {
 		args = append(args, i, s.conversation, s.seq, s.last)
 	}
-	return l.paddedTable("CAST(? AS BIGINT)", "CAST(? AS SIGNED) column4", args, -1, "", 0, 0)
+	return l.paddedTable("CAST(? AS BIGINT)", "CAST(? AS SIGNED) column4", "", args, -1, "", 0, 0)
 }
 
 // paddedTable returns a table whose rows are in args. Each row begins with an index, a conversation and a
-// number. The caller gives the placeholders of the other columns, in the standard form and in MySQL's.
-// The padding is a row with a negative index, which the table leaves out.
-func (l *Log) paddedTable(columns, mysqlColumns string, args []any, padding ...any) (from string, padded []any) {
+// number. The caller gives the placeholders of the other columns, in the standard form and in MySQL's,
+// and any text that ends MySQL's union. The padding is a row with a negative index, which the table leaves out.
+func (l *Log) paddedTable(columns, mysqlColumns, mysqlEnd string, args []any, padding ...any) (from string, padded []any) {
 	length := paddedLength(len(args) / len(padding))
 	for len(args) < length*len(padding) {
 		args = append(args, padding...)
@@ -67,7 +67,7 @@ func (l *Log) paddedTable(columns, mysqlColumns string, args []any, padding ...a
 	rows := "VALUES " + repeat("(CAST(? AS BIGINT), CAST(? AS TEXT), CAST(? AS BIGINT), "+columns+")", ", ", length)
 	if l.cfg.Dialect == MySQL {
 		const start = "SELECT CAST(? AS SIGNED) column1, CAST(? AS BINARY) column2, CAST(? AS SIGNED) column3, "
-		rows = repeat(start+mysqlColumns, " UNION ALL ", length)
+		rows = repeat(start+mysqlColumns, " UNION ALL ", length) + mysqlEnd
 	}
 	return "(SELECT * FROM (" + rows + ") padded WHERE column1 >= 0) v", args
 }

@@ -103,7 +103,11 @@ func (l *Log) messageTable(rows []newRow) (from string, args []any) {
 	}
 	// A cast of an own column's value would keep the database from converting it to types such as MariaDB's UUID.
 	mysqlColumns := "CAST(? AS BINARY) column4, CAST(? AS BINARY) column5" + l.eachOwn(", ? own%d")
-	from, args = l.paddedTable(repeat("?", ", ", 2+len(l.cfg.Columns)), mysqlColumns, args, append([]any{-1, "", 0}, l.values(nil)...)...)
+	// MariaDB derives a parameter's width from its complete characters, and would silently cut a body that ends like a
+	// part of one. An empty selection gives the columns the widths of the table, and the own columns that of a body.
+	mysqlTypes := " UNION ALL SELECT -1, conversation, seq, message_id, body" +
+		strings.Repeat(", CONVERT(body USING utf8mb4)", len(l.cfg.Columns)) + " FROM $T WHERE FALSE"
+	from, args = l.paddedTable(repeat("?", ", ", 2+len(l.cfg.Columns)), mysqlColumns, mysqlTypes, args, append([]any{-1, "", 0}, l.values(nil)...)...)
 	if l.cfg.Dialect == MySQL {
 		return from, args
 	}

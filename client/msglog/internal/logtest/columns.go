@@ -69,6 +69,10 @@ func (d Database) OwnColumns(t *testing.T) {
 		msglog.MySQL:      {"`user` TEXT CHARACTER SET utf8mb4", "target BIGINT", "extra JSON", "device CHAR(36)"},
 		msglog.SQLite:     {"user TEXT", "target BIGINT", "extra TEXT", "device TEXT"},
 	}[d.Dialect]
+	var version string
+	if db.QueryRow("SELECT VERSION()").Scan(&version) == nil && strings.Contains(version, "MariaDB") {
+		types[3] = "device UUID"
+	}
 	d.recreateTable(t, db, types)
 	ctx, numbers := t.Context(), newNumbers(t)
 	cfg := msglog.Config{
@@ -134,9 +138,11 @@ func (d Database) OwnColumns(t *testing.T) {
 		t.Error("Before does not report the purge")
 	}
 
-	_, err = log.AppendBatch(ctx, []msglog.Entry{{Conversation: "room", ID: "a", Columns: map[string]string{"sender": "a"}}})
-	if !errors.Is(err, client.ErrInvalidArgument) {
-		t.Errorf("an unlisted column: got %v", err)
+	for _, columns := range []map[string]string{{"sender": "a"}, {"user": "\xe2"}} {
+		_, err = log.AppendBatch(ctx, []msglog.Entry{{Conversation: "room", ID: "a", Columns: columns}})
+		if !errors.Is(err, client.ErrInvalidArgument) {
+			t.Errorf("the columns %q: got %v", columns, err)
+		}
 	}
 	for _, columns := range [][]string{{"a b"}, {"seq"}, {"a", "A"}, {"column2"}} {
 		if _, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Columns: columns}); err == nil {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -226,7 +227,8 @@ func (d Database) SharedBodies(t *testing.T) {
 	b.db.SetMaxOpenConns(1)
 	log := b.log(newNumbers(t))
 	bodies := [][]byte{nil, {}, {0}, []byte("\x00\xff\\x00 "), []byte(special), bytes.Repeat([]byte{0xfe, 0}, 4<<10), nil, {}}
-	for _, batch := range [][][]byte{bodies, {nil, nil}, {{}, nil}, {bytes.Repeat([]byte{0, 1}, 1<<20)}} {
+	cutOff := []byte(strings.Repeat("😀", 9) + "\xf0\x9f\x98") // It ends like a part of a character.
+	for _, batch := range [][][]byte{{{0xe2}, {0xc3}}, {cutOff, cutOff}, bodies, {nil, nil}, {{}, nil}, {bytes.Repeat([]byte{0, 1}, 1<<20)}} {
 		b.prefix += "x"
 		var alone, shared []*call
 		for i, body := range batch {
