@@ -13,6 +13,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -178,7 +179,7 @@ func (d Database) overlappingConsumers(t *testing.T) {
 	for room, ids := range want {
 		running.Go(func() {
 			var got []string
-			for cursor := int64(0); len(got) < len(ids); time.Sleep(5 * time.Millisecond) {
+			for cursor := int64(0); len(got) < len(ids); notify.Pause(b.ctx, 5*time.Millisecond) {
 				page, err := reader.Read(b.ctx, room, cursor, 100)
 				if err != nil {
 					t.Error(err)
