@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// period is the time over which rates are averaged.
+	// period is the time over which allocation rates are averaged.
 	period = 10 * time.Second
-	// To limit memory, a period is divided into rounds, each of which remembers at most roundKeys keys. Once it
-	// has crowdedKeys, it remembers a further key only when that key grows for the second time.
-	roundKeys   = 1 << 16
+	// roundKeys is the most keys that a round remembers. It limits the memory of a Meter.
+	roundKeys = 1 << 16
+	// crowdedKeys is the number of remembered keys at which a round becomes crowded, and starts to use the filter.
 	crowdedKeys = roundKeys / 2
 	// The recorded peak rate halves every peakHalfLife. The decay is slow enough that the restore
 	// margin still covers a peak from a week ago.
@@ -41,33 +41,57 @@ func (r Reading) PeakAt(now time.Time) uint64 {
 	return uint64(math.Round(float64(r.Peak) * math.Exp2(-float64(age)/float64(peakHalfLife))))
 }
 
-// Meter estimates the growth of the fastest-growing counter, and never underestimates it. To save
-// memory, it keeps only the sum of the largest increase in each round. Many keys that grow once, as with
-// their first calls, hardly ever end a round, so they count as one key. The zero value is ready for
-// concurrent use.
+// Meter estimates the growth of the fastest-growing counter, and never underestimates it. A restore
+// must skip the numbers that were issued after its backup, so too high an estimate only widens a gap,
+// while too low an estimate could repeat a number. The zero value is ready for concurrent use.
+//
+// A Set can have too many keys to keep a sum for each, so the meter works with upper bounds:
+//
+//   - A period is the interval over which Reading.Peak is measured. The rate of a period is the most
+//     numbers that one key was allocated in it, divided by its length.
+//   - A round is a part of a period during which the meter keeps a sum for each key. The round ends with
+//     its period, or earlier if it remembers roundKeys keys. The meter then forgets the keys, and keeps
+//     only the largest sum. No key can have grown by more than the largest sums of all rounds together,
+//     and those add up to Reading.Total.
+//   - The filter keeps rounds long. Every round adds to Total, so millions of keys that grow only once,
+//     as with their first calls, would inflate Total by filling round after round. A crowded round
+//     therefore notes a further key only in a Bloom filter, and remembers the key when it grows for the
+//     second time. Keys that grow once hardly ever end a round, so together they count as one key.
+//   - A cut is a moment from which Total must bound the growth of every counter, such as the start of a
+//     backup. It ends neither the round nor the period. See Meter.Cut.
 type Meter struct {
 	mu      sync.Mutex
 	reading Reading
-	// began is the start of the period. allocatedEarlier bounds a key's allocations in its finished rounds.
-	began            time.Time
+	// began is the start of the current period.
+	began time.Time
+	// allocatedEarlier bounds the allocations of any one key in the finished rounds of this period.
 	allocatedEarlier uint64
 
 	// The remaining fields describe the current round.
 	//
-	// keys is indexed by a hash of the key. A collision is safe: it only overstates growth.
+	// keys has the sums of the remembered keys. It is indexed by a hash of the key. A collision is safe:
+	// it only overstates growth.
 	keys map[uint64]grown
-	// once has the keys that have grown without an entry in keys, and mostOnce bounds the growth of each. A false
-	// positive is safe too. once is nil unless this round or the previous one was crowded.
-	once     *keyFilter
+	// once is the filter. It has the keys that have grown without an entry in keys. A false positive is
+	// safe too: the key starts from mostOnce instead of zero. once is nil unless this round or the
+	// previous one was crowded.
+	once *keyFilter
+	// mostOnce bounds the growth of each key that is only in the filter.
 	mostOnce grown
-	most     grown
-	// mostCreated is the highest first value of a new key, since the last Cut.
+	// most bounds the growth of every key. Its two fields may come from different keys. reading.Total
+	// already includes most.all, so nothing is left to add when the round ends.
+	most grown
+	// mostCreated is the highest first value of a new key since the last cut. reading.Total already includes it.
 	mostCreated uint64
 }
 
-// grown is a key's growth in the current round. The first field counts every increase since
-// the last call to Meter.Cut. The second counts only increases caused by allocations.
-type grown struct{ all, allocated uint64 }
+// grown is a key's growth in the current round.
+type grown struct {
+	// all counts every increase since the last cut. It determines Reading.Total.
+	all uint64
+	// allocated counts only the increases caused by allocations, regardless of cuts. It determines Reading.Peak.
+	allocated uint64
+}
 
 // Add records that a key's stored counter has increased. If jump is true, the increase was an
 // explicit advance, and does not count toward the peak allocation rate.
@@ -77,8 +101,11 @@ func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 	m.rotate(now)
 	hash := key.Hi*0x9e3779b97f4a7c15 ^ key.Lo ^ uint64(key.Space)<<48
 	g, remember := m.grownSoFar(hash)
-	if g.all = min(g.all+by, Unbounded); g.all > m.most.all {
-		m.reading.Total += g.all - m.most.all
+	g.all = min(g.all+by, Unbounded)
+	// Total already covers a key that stays behind the round's fastest key, so only a lead adds to it.
+	if g.all > m.most.all {
+		lead := g.all - m.most.all
+		m.reading.Total += lead
 		m.most.all = g.all
 	}
 	if !jump {
@@ -97,17 +124,21 @@ func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 
 // grownSoFar returns an upper bound of a key's growth in this round, and whether the key gets an entry in m.keys.
 func (m *Meter) grownSoFar(hash uint64) (g grown, remember bool) {
-	if g, known := m.keys[hash]; known || len(m.keys) < crowdedKeys {
-		return g, true
+	if sum, known := m.keys[hash]; known || !m.crowded() {
+		return sum, true
 	}
 	if m.once == nil {
 		m.once = new(keyFilter)
 	}
 	if again := m.once.add(hash); again {
+		// The filter does not store the size of the key's first increase, so assume the largest.
 		return m.mostOnce, true
 	}
 	return grown{}, false
 }
+
+// crowded reports whether the current round notes further keys in the filter first.
+func (m *Meter) crowded() bool { return len(m.keys) >= crowdedKeys }
 
 // AddCreated records that a key was created with a counter above zero, as in an import. It is much
 // cheaper than Add, because it does not remember the key: a key is created once, so it cannot grow by
@@ -122,27 +153,42 @@ func (m *Meter) AddCreated(now time.Time, by uint64) {
 	}
 }
 
-// rotate starts a new period if the current one is over, and a new round then or if the current one is full.
+// rotate starts a new round if the period is over or the current round is full. In the first case, it
+// also starts a new period.
 func (m *Meter) rotate(now time.Time) {
+	firstUse := m.keys == nil
+	// The absolute value keeps a clock that was set back from prolonging the period.
+	periodOver := now.Sub(m.began).Abs() >= period
+	roundFull := len(m.keys) >= roundKeys
 	switch {
-	case m.keys == nil || now.Sub(m.began).Abs() >= period:
+	case firstUse || periodOver:
 		m.began, m.allocatedEarlier = now, 0
-	case len(m.keys) >= roundKeys:
+	case roundFull:
+		// The period goes on without its keys, so assume that one key is the fastest in all its rounds.
 		m.allocatedEarlier = min(m.allocatedEarlier+m.most.allocated, Unbounded)
 	default:
 		return
 	}
-	if len(m.keys) < crowdedKeys {
+	if m.crowded() {
+		// The memory is reused, because the next round is probably crowded too.
+		clear(m.keys)
+		if m.once != nil {
+			clear(m.once[:])
+		}
+	} else {
+		// A map does not shrink, so a new one releases the memory of an earlier crowded round.
 		m.keys, m.once = make(map[uint64]grown, len(m.keys)), nil
-	} else if clear(m.keys); m.once != nil { // The memory is reused, because the next round is probably crowded too.
-		clear(m.once[:])
 	}
 	m.most, m.mostOnce, m.mostCreated = grown{}, grown{}, 0
 }
 
+// notePeak records the rate of the current period if it exceeds the decayed peak. It divides by the whole
+// period even before the period is over, so that a short burst does not count as a sustained rate.
 func (m *Meter) notePeak(now time.Time) {
-	if rate := (m.allocatedEarlier + m.most.allocated) / uint64(period/time.Second); rate > m.reading.PeakAt(now) {
-		m.reading.Peak, m.reading.PeakMS = rate, now.UnixMilli()
+	allocatedInPeriod := m.allocatedEarlier + m.most.allocated
+	perSecond := allocatedInPeriod / uint64(period/time.Second)
+	if perSecond > m.reading.PeakAt(now) {
+		m.reading.Peak, m.reading.PeakMS = perSecond, now.UnixMilli()
 	}
 }
 
@@ -155,6 +201,10 @@ func (m *Meter) Read() Reading {
 
 // Cut starts a new measurement and returns the current reading. To get an upper bound on any
 // counter's growth since the call, subtract this reading's Total from a later one.
+//
+// Read cannot start a measurement. If one key has grown by 100 in this round, another key can then grow
+// by 100 without changing Total. Cut therefore resets the sums that determine Total. It keeps the sums
+// of allocations, so that a backup does not lower the measured rate.
 func (m *Meter) Cut() Reading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -171,7 +221,9 @@ func (m *Meter) Merge(r Reading) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.reading.Total = max(m.reading.Total, r.Total)
-	if at := time.UnixMilli(max(r.PeakMS, m.reading.PeakMS)); r.PeakAt(at) > m.reading.PeakAt(at) {
+	// Peaks decay, so they are comparable only at the same time.
+	later := time.UnixMilli(max(r.PeakMS, m.reading.PeakMS))
+	if r.PeakAt(later) > m.reading.PeakAt(later) {
 		m.reading.Peak, m.reading.PeakMS = r.Peak, r.PeakMS
 	}
 }
