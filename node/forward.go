@@ -2,9 +2,11 @@ package node
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/exp/zapslog"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/innode"
@@ -53,9 +55,11 @@ func (f *forward) client(ctx context.Context) (*client.Client, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(f.ctx, cancel)()
+	// By default, zapslog adds a stack trace to errors, which the rest of the node's log does not have.
+	handler := zapslog.NewHandler(f.log.Core(), zapslog.WithName(f.log.Name()), zapslog.AddStacktraceAt(slog.LevelError+1))
 	opts := []client.Option{
 		client.WithCluster(f.cluster), client.WithClusterID(id),
-		client.WithTokenSource(f.as.Token), client.WithLogger(slogTo(f.log)), client.WithRelay(client.RelayNever),
+		client.WithTokenSource(f.as.Token), client.WithLogger(slog.New(handler)), client.WithRelay(client.RelayNever),
 	}
 	if f.as.TLS != nil {
 		opts = append(opts, client.WithTLS(f.as.TLS))

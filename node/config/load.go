@@ -11,6 +11,7 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/agnivade/levenshtein"
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
@@ -246,7 +247,7 @@ func (k *Keys) Warnings(environ []string) []error {
 			continue
 		}
 		k.fs.VisitAll(func(f *pflag.Flag) {
-			if distance(fileKey(f.Name), key) <= min(2, len(f.Name)/4) {
+			if levenshtein.ComputeDistance(fileKey(f.Name), key) <= min(2, len(f.Name)/4) {
 				warnings = append(warnings, fmt.Errorf("%s is not a setting and is ignored: did you mean %s?", variable, EnvName(f.Name)))
 			}
 		})
@@ -285,7 +286,7 @@ func (k *Keys) absolutePaths(flags ...string) error {
 func (k *Keys) suggest(key string) string {
 	best, bestDistance := "", 3
 	k.fs.VisitAll(func(f *pflag.Flag) {
-		if d := distance(fileKey(f.Name), key); d < bestDistance {
+		if d := levenshtein.ComputeDistance(fileKey(f.Name), key); d < bestDistance {
 			best, bestDistance = fileKey(f.Name), d
 		}
 	})
@@ -293,26 +294,6 @@ func (k *Keys) suggest(key string) string {
 		return ""
 	}
 	return fmt.Sprintf(": did you mean %q?", best)
-}
-
-func distance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			d := diagonal
-			if a[i] != b[j] {
-				d++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(d, row[j+1]+1, row[j]+1)
-		}
-	}
-	return row[len(b)]
 }
 
 // Effective returns the effective configuration in file format, with secrets masked and the source

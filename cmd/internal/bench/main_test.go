@@ -166,7 +166,7 @@ func TestReportRoundsDurationsAndSeparatesThousands(t *testing.T) {
 			t.Errorf("%d ns: %s, want %s", ns, got, want)
 		}
 	}
-	for x, want := range map[float64]string{0: "0", 999: "999", 1000: "1 000", 1234567.4: "1 234 567"} {
+	for x, want := range map[float64]string{0: "0", 999: "999", 1000: "1,000", 1234567.4: "1,234,567"} {
 		if got := thousands(x); got != want {
 			t.Errorf("%v: %s, want %s", x, got, want)
 		}

@@ -6,11 +6,11 @@ import (
 	"io"
 	"math"
 	"os"
-	"strconv"
 	"text/tabwriter"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+	"github.com/dustin/go-humanize"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 )
@@ -218,10 +218,4 @@ func duration(ns int64) string {
 	return d.String()
 }
 
-func thousands(x float64) string {
-	s := strconv.FormatInt(int64(math.Round(x)), 10)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + " " + s[i:]
-	}
-	return s
-}
+func thousands(x float64) string { return humanize.Comma(int64(math.Round(x))) }

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -124,7 +125,7 @@ func untilLate(do Do) Do {
 var ErrBrokenOff = errors.New("the cluster stopped reporting the drain, which continues: run the command again to follow it")
 
 func Interruption(how AdminCall) error {
-	return fmt.Errorf("interrupted: %s", OrText(how.Interrupted, "it may or may not have been done: see seqctl status"))
+	return fmt.Errorf("interrupted: %s", cmp.Or(how.Interrupted, "it may or may not have been done: see seqctl status"))
 }
 
 const loginRemedy = "name the file of a token with --token-file, or set " + cli.TokenVariable
@@ -170,7 +171,7 @@ func Explain(err error, how AdminCall) error {
 		remedy := "try again"
 		switch r.Code {
 		case seqpb.RefusalCode_REFUSAL_INVALID:
-			remedy = "see " + OrText(how.See, "seqctl nodes")
+			remedy = "see " + cmp.Or(how.See, "seqctl nodes")
 		case seqpb.RefusalCode_REFUSAL_BUSY:
 			remedy = "try again later"
 		}
@@ -199,12 +200,12 @@ func Explain(err error, how AdminCall) error {
 		late := unavailableError{error: fmt.Errorf("no answer from %s in time: check that this is a node's client port (7100 by default) "+
 			"and that a majority of the stores run, or try a longer --timeout", e.Addr)}
 		if !how.Repeatable {
-			late.outcome = OrText(how.Interrupted, "it may or may not have been done")
+			late.outcome = cmp.Or(how.Interrupted, "it may or may not have been done")
 		}
 		return late
 	}
 	return fmt.Errorf("the answer from %s to %s was lost: %s: %s", e.Addr, e.Method, e.Text,
-		OrText(how.Interrupted, "it may or may not have been done; see seqctl status"))
+		cmp.Or(how.Interrupted, "it may or may not have been done; see seqctl status"))
 }
 
 // notSentRemedy tells the user what to check when a request could not be sent. The cause is the text of the

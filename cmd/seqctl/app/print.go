@@ -137,11 +137,3 @@ func (a *App) PrintTable(t *Table) {
 		fmt.Fprintln(&a.Out, strings.TrimRight(line, " \n"))
 	}
 }
-
-// OrText returns s if it is not empty, and the second argument if it is.
-func OrText(s, otherwise string) string {
-	if s == "" {
-		return otherwise
-	}
-	return s
-}

@@ -1,6 +1,7 @@
 package numbers
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -152,7 +153,7 @@ func RouteCommand(a *app.App) *cobra.Command {
 					return nil
 				}
 				t := app.NewTable("KEY", "SET", ">SECTION", ">EPOCH", "OWNER", "ADDR", ">VERSION")
-				t.Row(app.KeyText(j.Key), j.Set, j.Section, j.Epoch, a.BadIf(j.Owner == "", app.OrText(j.Owner, "none")), j.Addr, j.Version)
+				t.Row(app.KeyText(j.Key), j.Set, j.Section, j.Epoch, a.BadIf(j.Owner == "", cmp.Or(j.Owner, "none")), j.Addr, j.Version)
 				a.PrintTable(t)
 				return nil
 			})

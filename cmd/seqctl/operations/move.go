@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,7 +72,7 @@ have already moved stay with the target. To move the rest, repeat the command.`,
 				warnOfMove(a, found)
 			}
 			if !dryRun {
-				what := fmt.Sprintf("move %s from set %s to set %s", app.OrText(strings.Join(texts, ", "), "everything"), from, to)
+				what := fmt.Sprintf("move %s from set %s to set %s", cmp.Or(strings.Join(texts, ", "), "everything"), from, to)
 				if err := a.Confirm(c, yes, what); err != nil {
 					return err
 				}
@@ -232,7 +233,7 @@ func startMove(ctx context.Context, a *app.App, q *seqpb.SetMoveRequest) error {
 	}
 	if !q.DryRun && j.State != answers.MoveDone {
 		return fmt.Errorf("move %s was aborted: %s: %s stays with set %s; see seqctl set list, and move the rest again",
-			j.ID, app.OrText(j.Reason, "no reason given"), app.OrText(brief.Ranges(j.Moved), "nothing"), j.To)
+			j.ID, cmp.Or(j.Reason, "no reason given"), cmp.Or(brief.Ranges(j.Moved), "nothing"), j.To)
 	}
 	if j.Keys == 0 && j.KeysTotal == 0 {
 		fmt.Fprintf(a.Err, "warning: no stored key is in %s; seqctl set balance chooses ranges by their keys\n",

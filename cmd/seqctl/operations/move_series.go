@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -43,7 +44,7 @@ func (s *moveSeries) run(ctx context.Context, move balance.Move) (*seqpb.MoveSta
 	}
 	ended, err := awaitMove(ctx, s.app, started, !s.isLong())
 	if err == nil && ended.State != answers.MoveDone {
-		return nil, fmt.Errorf("move %d was aborted: %s", ended.Id, app.OrText(ended.Reason, "no reason given"))
+		return nil, fmt.Errorf("move %d was aborted: %s", ended.Id, cmp.Or(ended.Reason, "no reason given"))
 	}
 	return ended, err
 }

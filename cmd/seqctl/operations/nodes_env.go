@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -52,7 +53,7 @@ file of seqsvr init. A member that is down stays. seqsvr init --set gives the fi
 				return err
 			}
 			if !a.AsJSON(map[string][]string{"servers": kept, "dropped": dropped}) {
-				fmt.Fprintf(&a.Out, "kept %s; dropped %s\n", strings.Join(kept, ","), app.OrText(strings.Join(dropped, ","), "none"))
+				fmt.Fprintf(&a.Out, "kept %s; dropped %s\n", strings.Join(kept, ","), cmp.Or(strings.Join(dropped, ","), "none"))
 			}
 			return nil
 		},

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -128,7 +129,7 @@ func printSets(a *app.App, j answers.SetList, moves []answers.Move) {
 		up := fmt.Sprintf("%d/%d", s.StoresUp, len(s.Stores))
 		t.Row(name, a.BadIf(s.Health != healthOK, s.Health), a.BadIf(int(s.StoresUp) < len(s.Stores), up),
 			a.BadIf(s.AllocsUp == 0, s.AllocsUp), s.Keys, fmt.Sprintf("%.1f", s.Rate), stored, movesFor(s, moves),
-			app.OrText(brief.Ranges(s.Ranges), "nothing"))
+			cmp.Or(brief.Ranges(s.Ranges), "nothing"))
 	}
 	a.PrintTable(t)
 	if len(j.Unassigned) > 0 {

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -106,7 +107,7 @@ func allocState(a *app.App, state string) string {
 }
 
 func printStatus(a *app.App, j *answers.Status, inFull bool) {
-	fmt.Fprintf(&a.Out, "cluster %s  %s  routes %d\n", app.OrText(j.Cluster, "(unnamed)"), j.ClusterID, j.RouteVersion)
+	fmt.Fprintf(&a.Out, "cluster %s  %s  routes %d\n", cmp.Or(j.Cluster, "(unnamed)"), j.ClusterID, j.RouteVersion)
 	printProblems(a, j.Advice)
 	for i := range j.Moves {
 		m := &j.Moves[i]

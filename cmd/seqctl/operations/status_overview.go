@@ -59,7 +59,7 @@ func printOverview(a *app.App, all []answers.Set, problems []health.Problem) {
 		s := &all[i]
 		state := stateOf(s, problems)
 		row := []any{s.Name, a.BadIf(state != healthOK, state)}
-		t.Row(append(append(row, figuresOf(a, s)...), app.OrText(brief.Ranges(s.Ranges), "nothing"))...)
+		t.Row(append(append(row, figuresOf(a, s)...), cmp.Or(brief.Ranges(s.Ranges), "nothing"))...)
 	}
 	fmt.Fprintln(&a.Out)
 	a.PrintTable(t)

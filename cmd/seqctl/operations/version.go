@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -79,7 +80,7 @@ func (v *versions) print(a *app.App) {
 	}
 	t := app.NewTable("NODE", "TIER", "SET", "VERSION", ">CLUSTER VERSION")
 	for _, n := range v.Nodes {
-		t.Row(n.ID, n.Tier, n.Set, app.OrText(n.Version, "unknown"), n.ClusterVersion)
+		t.Row(n.ID, n.Tier, n.Set, cmp.Or(n.Version, "unknown"), n.ClusterVersion)
 	}
 	a.PrintTable(t)
 }
@@ -98,7 +99,7 @@ func (v *versions) printByVersion(a *app.App) {
 				others = append(others, n)
 			}
 		}
-		t.Row(app.OrText(first.Version, "unknown"), first.ClusterVersion, brief.Names(setNames), brief.Names(nodeNames))
+		t.Row(cmp.Or(first.Version, "unknown"), first.ClusterVersion, brief.Names(setNames), brief.Names(nodeNames))
 		rest = others
 	}
 	a.PrintTable(t)

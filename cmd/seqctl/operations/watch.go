@@ -170,7 +170,7 @@ func (e *Event) text() string {
 		return fmt.Sprintf("set %s  routes %d  %s", e.Set, e.Version, e.spread())
 	case EventMoved:
 		return fmt.Sprintf("set %s  routes %d  %d sections  %s → %s  %s", e.Set, e.Version, len(e.Sections),
-			app.OrText(e.From, "unowned"), app.OrText(e.To, "unowned"), sectionText(e.Sections))
+			cmp.Or(e.From, "unowned"), cmp.Or(e.To, "unowned"), sectionText(e.Sections))
 	case eventMap:
 		return fmt.Sprintf("set map %d", e.Version)
 	}

@@ -1,6 +1,7 @@
 package security
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -39,7 +40,7 @@ node and migration events of all Sets. The log is replicated and keeps only rece
 					result = app.KeyText(movedRanges(e.Detail))
 				}
 				if e.Failed {
-					result = a.BadIf(true, app.OrText(result, "failed"))
+					result = a.BadIf(true, cmp.Or(result, "failed"))
 				}
 				t.Row(time.UnixMilli(int64(e.TimeMs)).Format(time.DateTime), e.Set, e.Kind, app.KeyText(e.About), e.User, e.From, result)
 			}

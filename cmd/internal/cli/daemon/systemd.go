@@ -3,12 +3,12 @@ package daemon
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"strings"
 	"sync"
 	"time"
 
+	systemd "github.com/coreos/go-systemd/v22/daemon"
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -65,17 +65,7 @@ func statusLine(notReady error) string {
 
 // notifySystemd sends a state change as sd_notify(3) does. It does nothing without a service manager.
 func notifySystemd(log *zap.Logger, state string) {
-	socket := os.Getenv(socketVariable)
-	if socket == "" {
-		return
-	}
-	conn, err := net.Dial("unixgram", socket)
-	if err == nil {
-		defer conn.Close()
-		_ = conn.SetDeadline(time.Now().Add(time.Second))
-		_, err = conn.Write([]byte(state))
-	}
-	if err != nil {
+	if _, err := systemd.SdNotify(false, state); err != nil {
 		log.Warn("could not notify the service manager", zap.String("state", state), zap.Error(err))
 	}
 }
