@@ -169,7 +169,7 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 			"AUTH token": {Password: im, Protocol: 2}, "AUTH user token": {Username: "im", Password: im, Protocol: 2}, "HELLO AUTH": {Username: "im", Password: im, Protocol: 3},
 			"default user": {Username: "default", Password: im, Protocol: 3}, "newline": {Password: im + "\r\n", Protocol: 2},
 		} {
-			o.Addr, o.DB, o.MaxRetries = at.Redis, 1, -1
+			o.Addr, o.MaxRetries = at.Redis, -1
 			r := goredis.NewClient(&o)
 			for i := range 20 {
 				if err := r.Incr(ctx, fmt.Sprintf("im:%d", i)).Err(); err != nil {
