@@ -58,7 +58,7 @@ func (d *delivery) allocate(ctx context.Context, runs []*run) (needed bool) {
 		}
 		r.take(result)
 		// A replayed number mostly belongs to a duplicate or to a hung message, which would fail the other calls' transaction.
-		r.late = d.shared && result.Replayed
+		r.late = d.shared && !d.patient && result.Replayed
 	}
 	return true
 }
@@ -99,9 +99,6 @@ func endAfter(ctx context.Context, wait time.Duration) (context.Context, context
 		return context.WithTimeout(ctx, wait)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	timer := time.AfterFunc(wait, cancel)
-	return ctx, func() {
-		timer.Stop()
-		cancel()
-	}
+	time.AfterFunc(wait, cancel)
+	return ctx, cancel
 }

@@ -46,7 +46,7 @@ func (l *Log) append(ctx context.Context, messages []addressed, with func(*sql.T
 		if l.cfg.ShareTransactions && with == nil && isSmall(messages) {
 			runs = c.share(ctx, runs)
 		}
-		if err := c.deliverAlone(ctx, runs); err != nil {
+		if err := c.deliverAlone(ctx, runs, len(runs) > 1); err != nil {
 			return c.receipts, err
 		}
 	}
@@ -62,50 +62,41 @@ func (l *Log) append(ctx context.Context, messages []addressed, with func(*sql.T
 	return c.receipts, nil
 }
 
-// collect takes the results of a run that its delivery has ended.
-func (c *call) collect(r *run) {
+// collect takes the results of a run that its delivery has ended, or adds it to late if it gets another delivery.
+func (c *call) collect(r *run, late []*run, again bool) []*run {
+	if r.late && again {
+		return append(late, r.again())
+	}
 	for i, place := range r.places {
 		c.receipts[place] = r.receipts[i]
 	}
 	if r.err != nil {
 		c.failed[r.conversation], c.err = true, cmp.Or(c.err, r.err)
 	}
+	return late
 }
 
 // share passes runs to the queue, and returns those that the call has to deliver itself.
 func (c *call) share(ctx context.Context, runs []*run) (late []*run) {
 	c.queue.add(runs)
 	for _, r := range runs {
-		switch {
-		case !r.await():
+		if r.await() {
+			late = c.collect(r, late, true)
+		} else {
 			c.err = cmp.Or(c.err, ctx.Err())
-		case r.late:
-			late = append(late, r.again())
-		default:
-			c.collect(r)
 		}
 	}
 	return late
 }
 
-// deliverAlone stores runs in deliveries of the call's own.
+// deliverAlone stores runs in deliveries of the call's own, a chunk at a time. It stops only if ctx ends or the
+// database is down, because the other chunks would take numbers that they cannot store.
 //
 // A key that gets no number must not use up the time of the others. The first round therefore waits only
 // briefly for numbers, and the second gives the remaining time to the runs that got none. Both
 // use the same request IDs, so an allocation that was cut short wastes no number.
-func (c *call) deliverAlone(ctx context.Context, runs []*run) (err error) {
-	if len(runs) > 1 {
-		if runs, err = c.round(ctx, runs, true); err != nil {
-			return err
-		}
-	}
-	_, err = c.round(ctx, runs, false)
-	return err
-}
-
-// round tries all runs, a chunk at a time. A brief round returns the runs that got no numbers. A round
-// stops only if ctx ends or the database is down, because the other chunks would take numbers that they cannot store.
-func (c *call) round(ctx context.Context, runs []*run, brief bool) (late []*run, err error) {
+func (c *call) deliverAlone(ctx context.Context, runs []*run, brief bool) error {
+	var late []*run
 	chunks := chunksOf(runs)
 	for i, chunk := range chunks {
 		d := delivery{Log: c.Log, with: c.with}
@@ -120,17 +111,16 @@ func (c *call) round(ctx context.Context, runs []*run, brief bool) (late []*run,
 		}
 		down, err := d.admitAndDeliver(ctx, chunk)
 		for _, r := range chunk {
-			if r.late && brief {
-				late = append(late, r.again())
-			} else {
-				c.collect(r)
-			}
+			late = c.collect(r, late, brief)
 		}
 		if down || err != nil {
-			return nil, cmp.Or(err, c.err)
+			return cmp.Or(err, c.err)
 		}
 	}
-	return late, nil
+	if len(late) == 0 {
+		return nil
+	}
+	return c.deliverAlone(ctx, late, false)
 }
 
 // findRepeats fills in the receipts of the messages whose IDs an earlier message of the call has stored.

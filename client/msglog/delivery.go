@@ -24,8 +24,8 @@ type delivery struct {
 	*Log
 	// with is the callback of AppendWith, which runs in the message's transaction. It is nil for other appends.
 	with func(*sql.Tx, int64) error
-	// shared is set if the runs come from the queue, and may belong to several calls.
-	shared bool
+	// shared is set if the runs come from the queue, and may belong to several calls. patient is set if they were late there.
+	shared, patient bool
 	// allocWait limits how long each round waits for its numbers. If it is 0, the delivery sets no limit of its own.
 	allocWait time.Duration
 	// leaveAdmission frees the slot that admit has taken. It may be called more than once.
@@ -56,9 +56,7 @@ func (d *delivery) admitAndDeliver(ctx context.Context, runs []*run) (down bool,
 		return false, err
 	}
 	down = d.deliver(ctx, runs)
-	for _, r := range runs {
-		r.await()
-	}
+	<-untilEnded(runs).Done()
 	return down, nil
 }
 
@@ -120,7 +118,7 @@ func (d *delivery) split(ctx context.Context, runs []*run) {
 // others. It also starts to void the numbers that any run has given up, so that readers need not wait for them.
 func (d *delivery) retire(ctx context.Context, runs []*run) (left []*run) {
 	var unused []ticket
-	var voiding []*run
+	var voiding, slow []*run
 	for _, r := range runs {
 		stored := r.isStored()
 		if !stored {
@@ -134,11 +132,17 @@ func (d *delivery) retire(ctx context.Context, runs []*run) (left []*run) {
 		switch {
 		case !stored && r.err == nil && !r.late:
 			left = append(left, r)
+		case r.late && r.seq == 0 && d.shared && !d.patient && r.ctx.Err() == nil:
+			r.late, r.err, slow = false, nil, append(slow, r)
 		case len(own) > 0:
 			voiding = append(voiding, r)
 		default:
 			close(r.done)
 		}
+	}
+	if len(slow) > 0 {
+		// Under overload, all keys are slow. If each call went alone at once, its transaction would prolong the overload.
+		go (&delivery{Log: d.Log, shared: true, patient: true, allocWait: briefAllocWait, leaveAdmission: d.leaveAdmission}).deliver(ctx, slow)
 	}
 	if len(unused) > 0 {
 		go func() {

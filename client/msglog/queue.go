@@ -33,8 +33,8 @@ type queue struct {
 
 	mu      sync.Mutex
 	waiting []*run
-	// turns counts the goroutines in work.
-	turns int
+	// turns counts the goroutines in work, and latest the runs of the latest delivery.
+	turns, latest int
 	// held counts, for each conversation, the deliveries that still write to it after their turns. Its
 	// runs stay in the queue meanwhile, because their numbers could only wait too.
 	held map[string]int
@@ -60,10 +60,17 @@ func (q *queue) add(runs []*run) {
 
 // startTurn starts a goroutine for the waiting runs, if a turn is free. The caller holds q.mu.
 func (q *queue) startTurn() {
-	if q.turns < turnsMax && len(q.waiting) > 0 {
+	if len(q.waiting) > 0 && q.paysBeside(q.turns) {
 		q.turns++
 		go q.work()
 	}
+}
+
+// paysBeside reports whether a delivery should start beside others. It divides the calls, which pays only if the load
+// is so light that latency matters most, or so heavy that both deliveries are large.
+func (q *queue) paysBeside(turns int) bool {
+	const light, heavy = 4, 16
+	return turns == 0 || turns < turnsMax && (q.latest < light || len(q.waiting) >= heavy)
 }
 
 // work makes one delivery after another, until no run is left for it.
@@ -91,13 +98,13 @@ func (q *queue) work() {
 func (q *queue) take() (runs []*run) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	rows, rowsIn := 0, map[string]int{}
+	rows, rowsIn, pays := 0, map[string]int{}, q.paysBeside(q.turns-1)
 	q.waiting = slices.DeleteFunc(q.waiting, func(r *run) bool {
 		n := len(r.messages)
 		switch {
 		case r.ctx.Err() != nil:
 			return true
-		case q.held[r.conversation] > 0, rows+n > sharedRowsMax, rowsIn[r.conversation]+n > q.log.dialect.sharedRangeMax:
+		case !pays, q.held[r.conversation] > 0, rows+n > sharedRowsMax, rowsIn[r.conversation]+n > q.log.dialect.sharedRangeMax:
 			return false
 		}
 		runs, rows = append(runs, r), rows+n
@@ -106,6 +113,8 @@ func (q *queue) take() (runs []*run) {
 	})
 	if len(runs) == 0 {
 		q.turns--
+	} else {
+		q.latest = len(runs)
 	}
 	return runs
 }

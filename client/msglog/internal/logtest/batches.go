@@ -162,7 +162,7 @@ func (b *batches) shared() *msglog.Log {
 				return client.Result{}, client.ErrUnavailable
 			}
 			b.scripts[r.Key.Text()] = next[1:]
-			return next[0], nil
+			return next[0], next[0].Err
 		}))
 	}
 	return b.scripted

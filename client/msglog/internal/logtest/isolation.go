@@ -121,6 +121,19 @@ func (b *batches) slowKey() {
 	}
 }
 
+// The first allocation of a delivery fails for every key, as under overload. The calls must not go alone.
+func (b *batches) allKeysLate() {
+	var calls []*call
+	b.together(b.shared(), 8, func() {
+		for i := range 8 {
+			b.script(i, client.Result{Err: context.Canceled}, client.Result{First: 1, Replayed: true})
+			calls = append(calls, b.start(i, "a"))
+		}
+	})
+	b.stored(calls...)
+	b.tookTransactions(1)
+}
+
 // entries returns n messages for a conversation.
 func (b *batches) entries(room any, prefix string, n int) (entries []msglog.Entry) {
 	for i := range n {
@@ -218,10 +231,11 @@ func (b *batches) longGaps() {
 	for i, seq := range []int64{1000, 1001, 5000} {
 		b.returns(calls[i], msglog.Receipt{Seq: seq})
 	}
-	b.returns(b.start("lost", "late", 2, 999, 1002, 1040, 4999, 5001), msglog.Receipt{Seq: 5001})
+	// The waiting number keeps its delivery's turn for a tenth of the grace period, so the later calls use other Logs.
+	b.returns(b.startWith(b.log(&script{2, 999, 1002, 1040, 4999, 5001}), "lost", "late", nil), msglog.Receipt{Seq: 5001})
 	b.reads("lost", "1000:a 1001:b 5000:c 5001:late")
 	b.hasRows(calls[3].room, "")
-	b.returns(b.start("backlog", "a", 1), msglog.Receipt{Seq: 1})
+	b.returns(b.startWith(b.log(&script{1}), "backlog", "a", nil), msglog.Receipt{Seq: 1})
 	b.returns(calls[3], msglog.Receipt{Seq: 33})
 }
 

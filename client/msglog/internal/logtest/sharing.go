@@ -32,6 +32,7 @@ func (d Database) runBatches(t *testing.T) {
 		"a voided number harms no other":             (*batches).voidedNumber,
 		"a locked row harms no other":                (*batches).lockedRow,
 		"a trigger's rejection harms no other":       (*batches).rejectedRow,
+		"late keys stay together":                    (*batches).allKeysLate,
 		"a slow key delays no other for long":        (*batches).slowKey,
 		"two busy rooms do not block each other":     (*batches).crossedRanges,
 		"a writer waits for the range below":         (*batches).rangeBelow,
