@@ -4,6 +4,9 @@ package state
 // docs/develop/storage-formats.md describes how to add one.
 const MaxVersion = 10
 
+// MinVersion is the cluster version of the previous release. A Set never serves below it.
+const MinVersion = 10
+
 // AgeVersion is the cluster version from which request IDs age on a monotonic clock, and generated
 // ones are kept apart.
 const AgeVersion = 5
