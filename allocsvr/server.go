@@ -124,7 +124,7 @@ func Start(cfg Config) (_ *Server, err error) {
 		return nil, err
 	}
 	s.hub = router.NewHub(table)
-	s.admission = admission.NewNode(func() { s.queue.Gate().NoteCallers() })
+	s.admission = admission.NewNode(func() { s.queue.Throttle().NoteCallers() })
 	s.guard = cachedUsers(&cfg, log)
 	s.watchHandover = keywatch.NewHandover()
 	s.watchLimits = keywatch.NewLimits(cfg.MaxWatchedKeys, cfg.MaxBatchKeys)

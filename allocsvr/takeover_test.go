@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
+	"github.com/seqsvr/seqsvr/internal/commitstream"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -125,9 +126,18 @@ func (c interceptedConn) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb
 	return rep, err
 }
 
-func (c interceptedConn) Execute(ctx context.Context, q *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error) {
-	c.execute()
-	return c.StoreConn.Execute(ctx, q)
+func (c interceptedConn) CommitStream() commitstream.Stream {
+	return interceptedStream{c.StoreConn.CommitStream(), c.execute}
+}
+
+type interceptedStream struct {
+	commitstream.Stream
+	execute func()
+}
+
+func (s interceptedStream) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error)) {
+	s.execute()
+	s.Stream.StartExecute(q, done)
 }
 
 // loseToIntercepted loses a node that has used uid 0, and returns its successor.

@@ -41,13 +41,10 @@ func (c storeConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 	return s, nil
 }
 
-// The AllocSvr needs this optional interface to have several write batches in flight at once.
-var _ commitstream.Dialer = memberConn{}
-
 // The RPC server offers commit streams only if the store service has this optional interface.
 var _ commitstream.Executor = (*leader.Store)(nil)
 
-// CommitStream implements commitstream.Dialer.
+// CommitStream implements allocsvr.StoreConn.
 func (c storeConn) CommitStream() commitstream.Stream {
 	if c.local != nil {
 		return commitstream.Direct{Executor: c.local}

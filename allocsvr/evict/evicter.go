@@ -198,7 +198,7 @@ func (v *Evicter) step(ctx context.Context) {
 
 // enter waits for the permission to evict keys, but not for so long that freed memory stays unused.
 func (v *Evicter) enter(ctx context.Context) (*bulk.Piece, error) {
-	throttle, wait := v.cfg.Queue.Gate(), stepEvery
+	throttle, wait := v.cfg.Queue.Throttle(), stepEvery
 	if v.crowded {
 		throttle, wait = &v.forCallers, hurriedEvery
 	}

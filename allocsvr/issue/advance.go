@@ -57,7 +57,7 @@ func (s *Issuer) Advance(ctx context.Context, asks []Advance, timeout time.Durat
 	inTime, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	for len(asks) > 0 {
-		piece, err := s.cfg.Table.Gate().Enter(inTime, len(asks))
+		piece, err := s.cfg.Table.Throttle().Enter(inTime, len(asks))
 		if err != nil {
 			break
 		}

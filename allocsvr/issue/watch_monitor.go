@@ -85,7 +85,7 @@ func newMonitor(s *Issuer) *monitor {
 	m.origin, _ = t.History()
 	m.index = keywatch.New(keywatch.Config{
 		Sections: len(m.sections), Source: watchSource{s}, Feed: watchFeed{m},
-		Throttle: t.Gate(), Watched: &s.cfg.Count.Watched,
+		Throttle: t.Throttle(), Watched: &s.cfg.Count.Watched,
 	})
 	return m
 }

@@ -162,7 +162,7 @@ func (t *Table) recordFloors(ctx context.Context) {
 // sendRecords queues the updates of idle keys as bulk work.
 func (t *Table) sendRecords(ctx context.Context, records []storelink.Item) {
 	for len(records) > 0 && ctx.Err() == nil {
-		piece, err := t.Gate().Enter(ctx, len(records))
+		piece, err := t.Throttle().Enter(ctx, len(records))
 		if err != nil {
 			return
 		}

@@ -165,9 +165,8 @@ func (t *Table) Close() {
 	t.manager.close()
 }
 
-// Gate returns the throttle of this node's bulk work.
-// The method keeps its released name.
-func (t *Table) Gate() *bulk.Throttle { return t.cfg.Queue.Gate() }
+// Throttle returns the throttle of this node's bulk work.
+func (t *Table) Throttle() *bulk.Throttle { return t.cfg.Queue.Throttle() }
 
 // Session returns the session that owns the sections.
 func (t *Table) Session() terms.SessionID { return t.cfg.Session }

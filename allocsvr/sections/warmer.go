@@ -95,7 +95,7 @@ func (w *warmer) run(ctx context.Context) {
 
 // prefetchPiece prefetches some of the waiting keys as bulk work, and waits for the stores' answer.
 func (w *warmer) prefetchPiece(ctx context.Context, waiting int) {
-	piece, err := w.t.Gate().Enter(ctx, waiting)
+	piece, err := w.t.Throttle().Enter(ctx, waiting)
 	if err != nil {
 		return
 	}

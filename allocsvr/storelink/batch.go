@@ -8,45 +8,21 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/commitstream"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// Execute commits one batch with the session's current identity and the next sequence number,
-// waiting for a leader if necessary. After an error the outcome is unknown, but a retry is safe
-// because every operation is idempotent. Calls must not overlap.
-func (s *Session) Execute(ctx context.Context, ops []state.Op) ([]state.OpResult, error) {
-	if _, err := s.await(ctx); err != nil {
-		return nil, err
-	}
-	done := make(chan func() ([]state.OpResult, error), 1)
-	s.start(ops, 0, func(outcome func() ([]state.OpResult, error)) { done <- outcome })
-	select {
-	case outcome := <-done:
-		return outcome()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
+func (s *Session) bulkThrottle() *bulk.Throttle { return &s.throttle }
 
 func (s *Session) depth() (int, <-chan struct{}) {
 	l, changed := s.linkNow()
-	switch {
-	case l == nil:
+	if l == nil {
 		return 0, changed
-	case s.streams(l):
-		return commitstream.InFlightMax, changed
 	}
-	return 1, changed
-}
-
-// streams reports whether batches on this connection can be pipelined over one stream. Older stores
-// need a separate RPC per batch.
-func (s *Session) streams(l *link) bool {
-	_, ok := l.conn.(commitstream.Dialer)
-	return ok && s.clusterVersion.Load() >= state.RoundVersion
+	return commitstream.InFlightMax, changed
 }
 
 // start gives a batch the next sequence number, saves that number in the arena, and sends the
@@ -65,18 +41,11 @@ func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([
 	b := state.Batch{Session: l.id.Session, Incarnation: l.id.Incarnation, Seq: s.seq, Ops: ops}
 	s.cfg.Memory.Note(b.Session, arena.Progress{BatchSent: b.Seq})
 	b.Acked = s.cfg.Memory.Progress().BatchAcked
-	if l.stream == nil || l.stream.ctx.Err() != nil || (l.stream.unary && s.streams(l)) {
-		l.stream = s.openStream(l)
+	if l.stream == nil || l.stream.ctx.Err() != nil {
+		l.stream = l.openStream()
 	}
 	stream := l.stream
 	s.mu.Unlock()
-	if s.clusterVersion.Load() < 2 {
-		// Cluster version 1 does not support the Issued and IfAbsent flags. In such a cluster,
-		// importing a counter from another system is reported as a gap.
-		for i := range ops {
-			ops[i].Issued, ops[i].IfAbsent = false, false
-		}
-	}
 	stream.send(&seqpb.ExecuteRequest{
 		ClusterId: l.id.ClusterID, Founding: l.id.Founding, Pass: []byte(l.id.Pass), Waiting: uint32(callers),
 		Batch: codec.EncodeCommand(make([]byte, 0, 32*len(ops)+32), b),
@@ -131,7 +100,6 @@ var errNoOutcome = errors.New("the leader did not answer the batch in time")
 // disconnection, on the first error, or on timeout, and then fails all batches in flight.
 type batchStream struct {
 	commitstream.Stream
-	unary   bool
 	timeout time.Duration
 	ctx     context.Context
 	end     context.CancelCauseFunc
@@ -144,14 +112,9 @@ type batchStream struct {
 	replyTimer *time.Timer
 }
 
-func (s *Session) openStream(l *link) *batchStream {
-	st := &batchStream{unary: !s.streams(l), timeout: l.timeout, pending: map[*seqpb.ExecuteRequest]func(*seqpb.ExecuteReply, error){}}
+func (l *link) openStream() *batchStream {
+	st := &batchStream{Stream: l.conn.CommitStream(), timeout: l.timeout, pending: map[*seqpb.ExecuteRequest]func(*seqpb.ExecuteReply, error){}}
 	st.ctx, st.end = context.WithCancelCause(l.ctx)
-	if st.unary {
-		st.Stream = commitstream.Direct{Executor: unaryCalls{st.ctx, l.conn}}
-	} else {
-		st.Stream = l.conn.(commitstream.Dialer).CommitStream()
-	}
 	st.replyTimer = time.AfterFunc(st.timeout, func() { st.end(errNoOutcome) })
 	context.AfterFunc(st.ctx, func() {
 		_ = st.Close()
@@ -198,13 +161,4 @@ func (st *batchStream) send(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRep
 			done(rep, nil)
 		}
 	})
-}
-
-type unaryCalls struct {
-	ctx  context.Context
-	conn StoreConn
-}
-
-func (u unaryCalls) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error)) {
-	go func() { done(u.conn.Execute(u.ctx, q)) }()
 }

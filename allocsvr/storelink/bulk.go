@@ -5,16 +5,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func throttleOf(e Executor) *bulk.Throttle {
-	if s, ok := e.(*Session); ok {
-		return &s.throttle
-	}
-	return &bulk.Throttle{}
-}
-
-// Gate returns the throttle that this node's bulk work must pass before it is submitted.
-// The method keeps its released name.
-func (q *Queue) Gate() *bulk.Throttle { return q.throttle }
+// Throttle returns the throttle that this node's bulk work must pass before it is submitted.
+func (q *Queue) Throttle() *bulk.Throttle { return q.throttle }
 
 // SubmitPiece is like Submit for bulk work. It ends the piece once the items are answered or refused.
 func (q *Queue) SubmitPiece(p *bulk.Piece, l Lane, items []Item) error {

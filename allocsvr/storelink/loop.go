@@ -116,8 +116,8 @@ func (l *loop) take(e event) []action {
 		return l.m.opened(e.gen)
 	}
 	defer func() { l.s.heartbeat.Store(int64(l.m.answered)) }()
-	if d := e.down; e.gen == l.m.gen && (d.GetWelcome() != nil || d.GetClusterVersion() != 0) {
-		l.s.clusterVersion.Store(d.ClusterVersion)
+	if version := e.down.GetClusterVersion(); e.gen == l.m.gen && version != 0 {
+		l.s.clusterVersion.Store(version)
 	}
 	return l.m.down(now, e.gen, e.down)
 }

@@ -57,10 +57,19 @@ type Heavy interface {
 // ErrMoot is the result of an item that was no longer needed when its batch was formed.
 var ErrMoot = errors.New("no longer wanted")
 
-// Executor commits one batch, adding the session's identity and a fresh sequence number. After an
-// error the batch may or may not have been applied, and the queue retries its items.
+// Executor commits batches, adding the session's identity and a fresh sequence number to each. Session
+// implements it.
 type Executor interface {
-	Execute(ctx context.Context, ops []state.Op) ([]state.OpResult, error)
+	// depth returns how many batches may be in flight now, or 0 without a leader. The returned
+	// channel is closed when that number may have changed.
+	depth() (n int, changed <-chan struct{})
+	// start sends a batch, given its operations and the number of them that clients are waiting
+	// for. It calls the completion callback once, on any goroutine. The callback receives a
+	// function that returns the results and may block briefly. After an error the batch may or may
+	// not have been applied, and the queue retries its items.
+	start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error)))
+	// bulkThrottle returns the throttle that learns of other nodes' callers.
+	bulkThrottle() *bulk.Throttle
 }
 
 // QueueConfig configures a Queue. A limit left at zero takes its default.
@@ -142,8 +151,8 @@ func NewQueue(cfg QueueConfig) *Queue {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	q := &Queue{cfg: cfg, wake: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{})}
-	q.throttle = throttleOf(cfg.Executor)
-	go newSender(ctx, q).run(ctx)
+	q.throttle = cfg.Executor.bulkThrottle()
+	go (&sender{Queue: q}).run(ctx)
 	return q
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -23,9 +24,21 @@ type store struct {
 	fails   int
 	flying  int
 	most    int
+	ctx     context.Context
 }
 
-func (s *store) Execute(ctx context.Context, ops []state.Op) ([]state.OpResult, error) {
+func (*store) depth() (int, <-chan struct{}) { return 1, nil }
+
+func (*store) bulkThrottle() *bulk.Throttle { return new(bulk.Throttle) }
+
+func (s *store) start(ops []state.Op, _ int, done func(func() ([]state.OpResult, error))) {
+	go func() {
+		results, err := s.execute(s.ctx, ops)
+		done(func() ([]state.OpResult, error) { return results, err })
+	}()
+}
+
+func (s *store) execute(ctx context.Context, ops []state.Op) ([]state.OpResult, error) {
 	s.mu.Lock()
 	s.batches = append(s.batches, append([]state.Op(nil), ops...))
 	s.at = append(s.at, time.Now())
@@ -75,7 +88,7 @@ func (i *item) Done(res state.OpResult, err error) {
 func inBubble(t *testing.T, s *store, cfg QueueConfig, f func(q *Queue)) {
 	t.Helper()
 	testenv.Bubble(t, func(t *testing.T) {
-		cfg.Executor = s
+		cfg.Executor, s.ctx = s, t.Context()
 		q := NewQueue(cfg)
 		defer q.Close()
 		f(q)

@@ -14,31 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// pipeline is an Executor that can have several batches in flight. Session implements it.
-type pipeline interface {
-	// depth returns how many batches may be in flight now, or 0 without a leader. The returned
-	// channel is closed when that number may have changed.
-	depth() (n int, changed <-chan struct{})
-	// start sends a batch, given its operations and the number of them that clients are waiting
-	// for. It calls the completion callback once, on any goroutine. The callback receives a
-	// function that returns the results and may block briefly.
-	start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error)))
-}
-
-var _ pipeline = (*Session)(nil)
-
-type serial struct {
-	ctx context.Context
-	Executor
-}
-
-func (serial) depth() (int, <-chan struct{}) { return 1, nil }
-
-func (s serial) start(ops []state.Op, _ int, done func(func() ([]state.OpResult, error))) {
-	results, err := s.Execute(s.ctx, ops)
-	done(func() ([]state.OpResult, error) { return results, err })
-}
-
 type batch struct {
 	items   []Item
 	callers int
@@ -58,21 +33,12 @@ type batch struct {
 // sender is the state of the queue's goroutine.
 type sender struct {
 	*Queue
-	leader pipeline
 	// The unanswered and the failed batches, each ordered by first send time. A failed batch is
 	// retried before any new batch, after the backoff and when no batch is in flight.
 	inFlight, failed []*batch
 	retryAt          time.Time
 	pauses           int
 	formed           uint64
-}
-
-func newSender(ctx context.Context, q *Queue) *sender {
-	leader, ok := q.cfg.Executor.(pipeline)
-	if !ok {
-		leader = serial{ctx, q.cfg.Executor}
-	}
-	return &sender{Queue: q, leader: leader}
 }
 
 // run sends batches and delivers their results until the queue closes. It never gives up on a
@@ -87,7 +53,7 @@ func (s *sender) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			break
 		}
-		depth, changed := s.leader.depth()
+		depth, changed := s.cfg.Executor.depth()
 		b, wait := s.next(depth)
 		if b != nil {
 			s.send(b)
@@ -190,7 +156,7 @@ func (s *sender) send(b *batch) {
 		s.throttle.NoteCallers()
 	}
 	s.inFlight = append(s.inFlight, b)
-	s.leader.start(ops[:len(kept)], b.callers, func(outcome func() ([]state.OpResult, error)) {
+	s.cfg.Executor.start(ops[:len(kept)], b.callers, func(outcome func() ([]state.OpResult, error)) {
 		s.mu.Lock()
 		b.outcome = outcome
 		s.answered = append(s.answered, b)

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -23,9 +24,10 @@ func (b sentBatch) answer(err error) {
 }
 
 type manualPipeline struct {
-	Executor
 	sent chan sentBatch
 }
+
+func (manualPipeline) bulkThrottle() *bulk.Throttle { return new(bulk.Throttle) }
 
 func (manualPipeline) depth() (int, <-chan struct{}) { return 3, nil }
 

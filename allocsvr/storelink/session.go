@@ -14,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/internal/storeread"
 	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/clock"
+	"github.com/seqsvr/seqsvr/internal/commitstream"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -23,7 +24,8 @@ import (
 type StoreConn interface {
 	// Session opens the session stream, which lasts until ctx ends.
 	Session(ctx context.Context) (SessionStream, error)
-	Execute(ctx context.Context, req *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error)
+	// CommitStream returns a new stream of batches, which may connect lazily.
+	CommitStream() commitstream.Stream
 	Read(ctx context.Context, req *seqpb.ReadRequest) (*seqpb.ReadReply, error)
 	ReadGaps(ctx context.Context, req *seqpb.ReadGapsRequest) (*seqpb.ReadGapsReply, error)
 	Founding(ctx context.Context, req *seqpb.FoundingRequest) (*seqpb.FoundingReply, error)
@@ -111,8 +113,7 @@ type Session struct {
 	// lease is nil until the first handshake completes. Only the session's state machine renews it.
 	lease     atomic.Pointer[lease.Holder]
 	heartbeat atomic.Int64
-	// clusterVersion is the Set's cluster version, as reported by the leader. Zero is treated as
-	// version 1.
+	// clusterVersion is the Set's cluster version, as reported by the leader.
 	clusterVersion atomic.Uint32
 	growth         atomic.Uint64
 	requestsSince  atomic.Int64
@@ -138,7 +139,7 @@ type Session struct {
 type link struct {
 	id   Identity
 	addr string
-	// store is the leader's node name. Leaders of older versions do not report it.
+	// store is the leader's node name.
 	store string
 	conn  StoreConn
 	gen   uint64
@@ -224,6 +225,9 @@ func (s *Session) Remaining() time.Duration {
 // Heartbeat returns the round-trip time of the last acknowledged heartbeat.
 func (s *Session) Heartbeat() time.Duration { return time.Duration(s.heartbeat.Load()) }
 
+// ClusterVersion is the Set's cluster version, as the leader last reported it.
+func (s *Session) ClusterVersion() uint32 { return s.clusterVersion.Load() }
+
 // Leader returns the address of the current leader, or "" if the session is not connected to one.
 func (s *Session) Leader() string {
 	s.mu.Lock()
@@ -274,20 +278,6 @@ func (s *Session) linkNow() (*link, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.link, s.changed
-}
-
-func (s *Session) await(ctx context.Context) (*link, error) {
-	for {
-		l, changed := s.linkNow()
-		if l != nil {
-			return l, nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %w", ErrNoLeader, ctx.Err())
-		}
-	}
 }
 
 func (l *link) call(ctx context.Context) (context.Context, context.CancelFunc) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/commitstream"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -21,7 +22,7 @@ type Net struct {
 	late  []*seqpb.ExecuteRequest
 }
 
-// Fate is the simulated network outcome of one Execute call.
+// Fate is the simulated network outcome of one batch.
 type Fate uint8
 
 const (
@@ -48,8 +49,7 @@ func (n *Net) SetDelay(d time.Duration) { n.mu.Lock(); n.delay = d; n.mu.Unlock(
 // Cut(true) makes the network drop all messages silently, and Cut(false) restores it.
 func (n *Net) Cut(cut bool) { n.mu.Lock(); n.cut = cut; n.mu.Unlock() }
 
-// Fates queues one simulated network outcome, such as a lost reply, for each of the next Execute
-// calls.
+// Fates queues one simulated network outcome, such as a lost reply, for each of the next batches.
 func (n *Net) Fates(f ...Fate) { n.mu.Lock(); n.fates = append(n.fates, f...); n.mu.Unlock() }
 
 // Break breaks every open connection.
@@ -147,21 +147,54 @@ func call[Q, R any](ctx context.Context, c *conn, req Q, f func(Q) R) (R, error)
 	return rep, nil
 }
 
-func (c *conn) Execute(ctx context.Context, req *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error) {
-	fate := c.n.fate()
+// CommitStream returns a stream whose batches reach the store in order.
+func (c *conn) CommitStream() commitstream.Stream {
+	s := &commitStream{c: c, arrived: make(chan struct{})}
+	s.ctx, s.cancel = context.WithCancel(c.s.ctx)
+	close(s.arrived)
+	return s
+}
+
+type commitStream struct {
+	c      *conn
+	ctx    context.Context
+	cancel context.CancelFunc
+	// arrived is closed once the latest batch has reached the store or was lost.
+	arrived chan struct{}
+}
+
+func (s *commitStream) StartExecute(req *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error)) {
+	n := s.c.n
+	fate := n.fate()
 	if fate == Hold || fate == Copy {
-		c.n.mu.Lock()
-		c.n.late = append(c.n.late, req)
-		c.n.mu.Unlock()
+		n.mu.Lock()
+		n.late = append(n.late, req)
+		n.mu.Unlock()
 	}
 	if fate == Hold || fate == LoseRequest {
-		return nil, errLost
+		done(nil, errLost)
+		return
 	}
-	rep, err := call(ctx, c, req, c.s.execute)
-	if err == nil && fate == LoseReply {
-		return nil, errLost
-	}
-	return rep, err
+	previous, arrived := s.arrived, make(chan struct{})
+	s.arrived = arrived
+	go func() {
+		arrive := sync.OnceFunc(func() { close(arrived) })
+		defer arrive()
+		rep, err := call(s.ctx, s.c, req, func(req *seqpb.ExecuteRequest) *seqpb.ExecuteReply {
+			<-previous
+			defer arrive()
+			return s.c.s.execute(req)
+		})
+		if err == nil && fate == LoseReply {
+			rep, err = nil, errLost
+		}
+		done(rep, err)
+	}()
+}
+
+func (s *commitStream) Close() error {
+	s.cancel()
+	return nil
 }
 
 // Redeliver delivers the requests that the network has delayed or duplicated, and returns their

@@ -66,7 +66,7 @@
 //
 // Each store on real files draws its thresholds for read-ahead, checkpoints and flushes from the seed,
 // and one in eight keeps production's (statefile.go). Raft's requests and the AllocSvrs' batches are
-// pipelined as in production. Every tenth seed makes a call for each batch, as with older stores.
+// pipelined as in production.
 //
 // # Reproducing a run
 //

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -59,7 +60,7 @@ func (c *Cluster) startForeignCluster(id string) (stop func()) {
 		Node: id, Cluster: clusterName, Addr: rpcAddr(id), Stores: []string{self.RPCAddr},
 		Region: region.NewHeap(foreignStore, 0), BootID: foreignStore, Clock: clock, Logger: zap.NewNop(),
 		Dial: func(addr string) (allocsvr.StoreConn, error) {
-			return allocStoreConn{StoreConn: network.StoreConn(c.net.Dial(allocProc, addr))}, nil
+			return allocStoreConn{StoreConn: network.StoreConn(c.net.Dial(allocProc, addr)), answered: new(atomic.Int64)}, nil
 		},
 	})
 	if err != nil {

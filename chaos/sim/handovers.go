@@ -56,7 +56,7 @@ func replyTo(kind state.OpKind) func(*network.Message) bool {
 	return func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), kind) }
 }
 
-// batchOf decodes the batch of an Execute request. It returns nil for any other message.
+// batchOf decodes the batch of an ExecuteRequest. It returns nil for any other message.
 func batchOf(m *network.Message) *state.Batch {
 	if m == nil {
 		return nil

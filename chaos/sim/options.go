@@ -73,9 +73,7 @@ type Options struct {
 	// snapshotEvery is how often the stores check whether to take a Raft snapshot; 0 means their
 	// default.
 	snapshotEvery time.Duration
-	// unaryCommits makes every AllocSvr send each batch in a call of its own, as below cluster version 4.
-	unaryCommits bool
-	// noParcels makes the AllocSvrs release each key of a section on its own, as during an upgrade.
+	// noParcels makes the AllocSvrs release each key of a section on its own.
 	noParcels bool
 	// resident makes the uid space resident.
 	resident bool
@@ -219,8 +217,7 @@ func Varied(seed uint64) Options {
 	if seed%4 == 3 {
 		o.Faults["broken-handover"] = 8
 	}
-	o.noParcels, o.resident = seed%5 == 0, seed%3 == 0
-	o.unaryCommits = o.noParcels && seed%2 == 0
+	o.resident = seed%3 == 0
 	o.speeds = speedsOf(seed, o.TTL)
 	if seed%setsEvery == 0 {
 		o = o.inTwoSets()

@@ -100,10 +100,18 @@ func (p *play) greet(conn network.StoreConn, hello *seqpb.Hello) *owner {
 
 func (o *owner) execute(seq terms.BatchSeq, op state.Op) (state.OpResult, bool) {
 	op.Epoch = o.epoch
-	rep, err := o.conn.Execute(context.Background(), &seqpb.ExecuteRequest{ClusterId: clusterID, Pass: o.pass, Batch: codec.EncodeCommand(nil, state.Batch{
+	stream := o.conn.CommitStream()
+	defer stream.Close()
+	replies := make(chan *seqpb.ExecuteReply, 1)
+	stream.StartExecute(&seqpb.ExecuteRequest{ClusterId: clusterID, Pass: o.pass, Batch: codec.EncodeCommand(nil, state.Batch{
 		Session: o.session, Incarnation: o.inc, Seq: seq, Ops: []state.Op{op},
-	})})
-	if err != nil {
+	})}, func(rep *seqpb.ExecuteReply, _ error) { replies <- rep })
+	var rep *seqpb.ExecuteReply
+	select {
+	case rep = <-replies:
+	case <-time.After(2 * time.Second):
+	}
+	if rep == nil {
 		return state.OpResult{}, false
 	}
 	out, err := codec.DecodeReply(rep.Outcome)

@@ -51,7 +51,7 @@ func TestScenariosPipelineEntriesAndBatches(t *testing.T) {
 			return network.Verdict{Exact: true}
 		})
 		p.mustAlloc(one+1, 5, 5*time.Second)
-		for method, want := range map[string]bool{"Commit": true, "Raft pipelined append": true, "Execute": false, "Raft append": false} {
+		for method, want := range map[string]bool{"Commit": true, "Raft pipelined append": true, "Raft append": false} {
 			if _, used := methods.Load(method); used != want {
 				t.Errorf("%s was used: %v", method, used)
 			}

@@ -32,11 +32,6 @@ type Stream interface {
 	Close() error
 }
 
-// Dialer is a connection to a store that can open a Stream. The stream may connect lazily.
-type Dialer interface {
-	CommitStream() Stream
-}
-
 // Direct is the Stream to a leader in the same process.
 type Direct struct{ Executor }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/tcp"
 )
 
-// CommitStream implements commitstream.Dialer.
+// CommitStream returns a new stream of batches, which connects lazily.
 func (c *StoreConn) CommitStream() commitstream.Stream {
 	return commitstream.Open(func() (net.Conn, error) {
 		conn, err := c.conns.relay.Dial(c.addr, connectTimeout)

@@ -46,12 +46,12 @@ type commitStream struct {
 	pending map[uint64]commitDone
 }
 
-// CommitStream implements commitstream.Dialer.
-func (c conn) CommitStream() commitstream.Stream {
+// CommitStream returns a new stream of batches to the store.
+func (c StoreConn) CommitStream() commitstream.Stream {
 	ctx, cancel := context.WithCancel(c.From.ctx)
 	s := &commitStream{cancel: cancel, pending: map[uint64]commitDone{}}
 	s.connect = sync.OnceValues(func() (*commitClient, error) {
-		client, err := open(c, ctx, commitMethod, commitHandler)
+		client, err := open(conn(c), ctx, commitMethod, commitHandler)
 		if err != nil {
 			return nil, err
 		}
@@ -65,7 +65,7 @@ func (c conn) CommitStream() commitstream.Stream {
 }
 
 // executeLate gives the store a batch whose reply nobody awaits. The fence must reject it if it is outdated.
-func (c conn) executeLate(q *seqpb.ExecuteRequest) {
+func (c StoreConn) executeLate(q *seqpb.ExecuteRequest) {
 	p := c.net.enter(c.addr)
 	if p == nil {
 		return

@@ -106,10 +106,6 @@ func (c SeqConn) Close() error { return nil }
 // StoreConn is a process's connection to a StoreSvr.
 type StoreConn conn
 
-func (c StoreConn) Execute(ctx context.Context, q *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error) {
-	return unary(ctx, conn(c), "Execute", seqpb.Store.Execute, q)
-}
-
 func (c StoreConn) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
 	return unary(ctx, conn(c), "Read", seqpb.Store.Read, q)
 }
