@@ -182,12 +182,6 @@ func (s *Server) ClusterID() string {
 // NodeName returns this node's configured name.
 func (s *Server) NodeName() string { return s.cfg.Node }
 
-// SetVersion returns the route version of this node's Set, or 0 if it is not known yet.
-func (s *Server) SetVersion() uint64 {
-	_, version, _ := routeSource{s}.Versions(0, 0)
-	return version
-}
-
 // Routes returns the hub that holds this node's latest route table.
 func (s *Server) Routes() *router.Hub { return s.hub }
 

@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -91,7 +92,7 @@ func (c *Client) AdvanceMany(ctx context.Context, targets []Target) (_ []Advance
 			t := &targets[o.index]
 			return [4]bool{t.IfNone, t.Issued, t.Force, t.hashed()}
 		},
-		send: func(ctx context.Context, conn Conn, batch []*op) error {
+		send: func(ctx context.Context, conn frames.Conn, batch []*op) error {
 			return c.sendAdvance(ctx, conn, batch, targets, out)
 		},
 	}, func(i int, err error) { out[i].Key, out[i].Err = targets[i].Key, err })
@@ -117,17 +118,7 @@ func (t *Target) resolve(table *Table) (terms.Key, *terms.Space, error) {
 
 const advanceBatchMax = 4096
 
-type advancingConn interface {
-	Advance(context.Context, *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error)
-}
-
-var _ advancingConn = framesConn{}
-
-func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*op, targets []Target, out []Advanced) error {
-	raising, ok := conn.(advancingConn)
-	if !ok {
-		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "this transport cannot advance counters")
-	}
+func (c *Client) sendAdvance(ctx context.Context, conn frames.Conn, batch []*op, targets []Target, out []Advanced) error {
 	first := batch[0]
 	flags, origin := &targets[first.index], jumps.OriginOf(ctx)
 	req := &seqpb.AdvanceRequest{
@@ -150,7 +141,7 @@ func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*op, target
 			k.key.appendTo(k.id, k.space, &req.Uids, &req.Names)
 		}
 	}
-	rep, err := raising.Advance(ctx, req)
+	rep, err := conn.Advance(ctx, req)
 	if err != nil {
 		return err
 	}

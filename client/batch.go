@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -44,7 +45,7 @@ type sentBatch struct {
 	// replied is set once the batch has received a reply, has failed or has become overdue. The WithInFlight limit
 	// counts only batches without this flag.
 	replied bool
-	started Started
+	started frames.Started
 	gaveUp  bool
 	// proceed is nil unless this is a batch of Diffs that has received a partial reply. The lane's next batch is then
 	// held back for diffHold, and proceed sends it early. If that batch has been sent already, proceed does nothing.
@@ -56,7 +57,7 @@ const (
 	// so the partial reply answers hardly any key. If the next batch went at once, few calls would have joined it,
 	// and the batches would stay small.
 	diffHold = 20 * time.Millisecond
-	// serverWaitMax caps the timeout sent to a server. Older servers may hold a whole batch's reply
+	// serverWaitMax caps the timeout sent to a server. A server that sends no partial reply may hold a whole batch
 	// for this long. It must be less than strandedAfter, or the client could give up before the
 	// reply arrives. That does not apply to reads; see serverWait.
 	serverWaitMax = 400 * time.Millisecond
@@ -112,10 +113,10 @@ func (n *node) workerEnds() {
 func (n *node) start(t *sentBatch) {
 	conn, err := n.connect()
 	if err != nil {
-		go n.end(t, &NotSent{Err: err})
+		go n.end(t, &status.NotSent{Err: err})
 		return
 	}
-	var s Started
+	var s frames.Started
 	if t.l.method.reads() {
 		s = conn.StartCurrent(t.last, n.currentRequest(t), func(rep *seqpb.CurrentReply, err error) { receive(n, t, rep, err, currentReplies) })
 	} else {

@@ -7,20 +7,21 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // The instant type answers every Alloc immediately, so that benchmarks measure only the client.
 type instant struct{ *fakeCluster }
 
-type instantConn struct{ client.Conn }
+type instantConn struct{ frames.Conn }
 
-func (i instant) Dial(addr string) (client.Conn, error) {
-	c, err := i.fakeCluster.Dial(addr)
+func (i instant) Dial(addr string, cluster func() string) (frames.Conn, error) {
+	c, err := i.fakeCluster.Dial(addr, cluster)
 	return instantConn{c}, err
 }
 
-func (instantConn) StartAlloc(_ time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) client.Started {
+func (instantConn) StartAlloc(_ time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) frames.Started {
 	first := make([]uint64, len(req.Uids))
 	for i := range first {
 		first[i] = 1

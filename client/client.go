@@ -11,7 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/backoff"
-	"github.com/seqsvr/seqsvr/internal/innode"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -49,17 +49,15 @@ type Client struct {
 // Unless the route cache has a table, Dial waits for the first route table until ctx ends. If ctx
 // has no deadline, the timeout set by WithBudget applies.
 func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error) {
-	o := defaults()
+	o, wiring := defaults(), frames.WiringOf(ctx)
+	o.wire(wiring)
 	for _, opt := range opts {
 		opt(&o)
 	}
 	c := &Client{opts: &o}
-	o.frames.dialer = o.relayDialer(servers) // With a custom Transport, only its allowance is used.
+	o.frames.dialer = o.relayDialer(servers) // With a custom transport, only its allowance is used.
 	if o.transport == nil {
-		o.transport = o.frames
-	}
-	if t, ok := o.transport.(clusterTransport); ok {
-		o.transport = t.ForCluster(func() string { return c.routes.expectedID() })
+		o.transport, o.identify = o.frames, o.frames.identify
 	}
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -78,8 +76,8 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	c.pool = newPool(c.base, &o, c.routes)
 	c.routes.pool = c.pool
 	// A node knows its cluster, whatever has become of the addresses in its configuration.
-	if t, ok := o.transport.(identifyingTransport); ok && !innode.Marked(ctx) {
-		c.routes.seeds = seedCheck{identify: t.identify, turn: o.rand.intN(len(servers)), misses: map[string]int{}}
+	if o.identify != nil && !wiring.InNode {
+		c.routes.seeds = seedCheck{identify: o.identify, turn: o.rand.intN(len(servers)), misses: map[string]int{}}
 	}
 	c.watches = newWatchHub(c)
 	c.routes.base, c.routes.background = c.base, &c.background

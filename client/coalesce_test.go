@@ -384,7 +384,7 @@ func TestClientDoesNotResendRequestWhileServerLoadsKey(t *testing.T) {
 	})
 }
 
-func TestSlowKeyDelaysBatchOnlyBrieflyOnOlderServers(t *testing.T) {
+func TestSlowKeyDelaysBatchOnlyBrieflyWithoutPartialReplies(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		f, start := newFake("a:1"), time.Now()
 		f.nodes["a:1"].wholeBatches = true

@@ -9,25 +9,31 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // slowNode answers allocations after 50 ms.
 type slowNode struct {
-	client.Transport
-	client.Conn
+	frames.Transport
+	frames.Conn
 	congested *atomic.Bool
 	requests  *atomic.Int64
 }
 
-func (s slowNode) Dial(addr string) (client.Conn, error) {
+func (s slowNode) over(t frames.Transport) frames.Transport {
+	s.Transport = t
+	return s
+}
+
+func (s slowNode) Dial(addr string, cluster func() string) (frames.Conn, error) {
 	var err error
-	s.Conn, err = s.Transport.Dial(addr)
+	s.Conn, err = s.Transport.Dial(addr, cluster)
 	return s, err
 }
 
-func (s slowNode) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) client.Started {
+func (s slowNode) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) frames.Started {
 	s.requests.Add(1)
 	return s.Conn.StartAlloc(deadline, q, func(rep *seqpb.AllocReply, err error) {
 		if err == nil {
@@ -40,8 +46,8 @@ func (s slowNode) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told fun
 func TestCongestedNodeGetsOneSmallBatchAtATime(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		cluster := clienttest.Start(t, 1)
-		node := slowNode{Transport: cluster.Transport(), congested: new(atomic.Bool), requests: new(atomic.Int64)}
-		c := cluster.Client(t, client.WithTransport(node), client.WithInFlight(4))
+		node := slowNode{congested: new(atomic.Bool), requests: new(atomic.Int64)}
+		c := cluster.Client(t, client.WrapTransport(node.over), client.WithInFlight(4))
 		var calls sync.WaitGroup
 		defer calls.Wait()
 		for _, phase := range []struct {

@@ -86,9 +86,8 @@ func (d *Difference) read(r *reply) {
 	}
 }
 
-// countRemainingGaps asks for the gaps that did not come with the values, as during an election or from
-// servers of release 0.7.0. It gives up after gapsTimeout, because the rest of the result is useful
-// without them.
+// countRemainingGaps asks for the gaps that did not come with the values, as during an election. It gives up
+// after gapsTimeout, because the rest of the result is useful without them.
 func (c *Client) countRemainingGaps(ctx context.Context, ds []Difference) {
 	var keys []Key
 	var uncounted []*Difference

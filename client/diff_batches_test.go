@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -15,20 +16,20 @@ import (
 // storeBound answers a read as a node that needs the stores for all keys: an empty partial reply comes at
 // once, and the rest later. The uids from slowUID on take a second.
 type storeBound struct {
-	client.Transport
-	client.Conn
+	frames.Transport
+	frames.Conn
 	requests *atomic.Int64
 }
 
 const slowUID = 1000
 
-func (s storeBound) Dial(addr string) (client.Conn, error) {
+func (s storeBound) Dial(addr string, cluster func() string) (frames.Conn, error) {
 	var err error
-	s.Conn, err = s.Transport.Dial(addr)
+	s.Conn, err = s.Transport.Dial(addr, cluster)
 	return s, err
 }
 
-func (s storeBound) StartCurrent(deadline time.Time, q *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) client.Started {
+func (s storeBound) StartCurrent(deadline time.Time, q *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) frames.Started {
 	s.requests.Add(1)
 	delay := time.Millisecond
 	if q.Uids[0] >= slowUID {
@@ -43,7 +44,9 @@ func (s storeBound) StartCurrent(deadline time.Time, q *seqpb.CurrentRequest, to
 func TestDiffsShareRequestsButDoNotWaitLongForSlowOnes(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		cluster, requests := clienttest.Start(t, 1), new(atomic.Int64)
-		c := cluster.Client(t, client.WithTransport(storeBound{Transport: cluster.Transport(), requests: requests}))
+		c := cluster.Client(t, client.WrapTransport(func(inner frames.Transport) frames.Transport {
+			return storeBound{Transport: inner, requests: requests}
+		}))
 		diff := func(uid uint64) {
 			if _, err := c.Diff(t.Context(), []client.Mark{{Key: client.UID(uid)}}); err != nil {
 				t.Error(err)

@@ -73,7 +73,7 @@ func TestDiffCountsMissingNumbersInGaps(t *testing.T) {
 			}
 		}
 		check(0)
-		// Older servers are asked for the 4 uids and 2 names that are behind, by twos.
+		// Nodes that count no gaps are asked for the 4 uids and 2 names that are behind, by twos.
 		f.change(func() { f.SeparateGaps = true })
 		check(3)
 		// Diff still counts the unseen numbers when it cannot read the key's gaps.

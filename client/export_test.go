@@ -3,8 +3,10 @@ package client
 import (
 	"context"
 	"math"
+	"math/rand/v2"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
+	"github.com/seqsvr/seqsvr/internal/frames"
 )
 
 // OpenWindows makes the windows of a Set so wide that no call waits. A window grows to twice the keys in
@@ -18,13 +20,23 @@ func OpenWindows(c *Client, set string) {
 	}
 }
 
-// Identifying is a Transport that can ask a seed for its cluster ID.
-type Identifying struct {
-	Transport
-	Identify func(ctx context.Context, addr string) string
+// WithTransport replaces the network.
+func WithTransport(t frames.Transport) Option { return func(o *options) { o.transport = t } }
+
+// WrapTransport replaces the transport that the client already has.
+func WrapTransport(wrap func(frames.Transport) frames.Transport) Option {
+	return func(o *options) { o.transport = wrap(o.transport) }
 }
 
-func (t Identifying) identify(ctx context.Context, addr string) string { return t.Identify(ctx, addr) }
+// WithIdentify lets a client with a custom transport ask a seed for its cluster ID.
+func WithIdentify(identify func(ctx context.Context, addr string) string) Option {
+	return func(o *options) { o.identify = identify }
+}
+
+// WithSeed makes the order of servers and the jitter of back-offs repeatable.
+func WithSeed(seed uint64) Option {
+	return func(o *options) { o.rand = &lockedRand{r: rand.New(rand.NewPCG(seed, 0))} }
+}
 
 // QueuedKeys returns the number of operations in all lanes.
 func QueuedKeys(c *Client) (keys int) {

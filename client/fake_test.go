@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/fake"
@@ -20,7 +21,7 @@ import (
 
 const fakeSections = 16
 
-// fakeCluster is a fake cluster with fault injection. It also implements client.Transport.
+// fakeCluster is a fake cluster with fault injection. It also implements frames.Transport.
 type fakeCluster struct {
 	*fake.Cluster
 	nodes map[string]*fakeNode
@@ -44,9 +45,11 @@ type fakeNode struct {
 	// The cold function reports whether the node must load a key from the stores before it can
 	// serve it. Calls for such a key block.
 	cold func(key string) bool
-	// wholeBatches makes the node send one reply per batch, like an older server, so that one slow
+	// wholeBatches makes the node send one reply per batch, as the protocol allows, so that one slow
 	// key delays the rest.
 	wholeBatches bool
+	// fixedStreams makes the node ignore that a watch asks for an editable stream. Set it before the first call.
+	fixedStreams bool
 	// If the refuse function returns an error, the node rejects the whole request.
 	refuse func(keys []string) error
 	// deny makes the node answer NOT_OWNER for every key.
@@ -150,7 +153,7 @@ func (c *fakeCluster) remove(addr string) {
 
 func inSection(s terms.Section) uint64 { return uint64(s) * terms.BlockSize }
 
-func (c *fakeCluster) Dial(addr string) (client.Conn, error) {
+func (c *fakeCluster) Dial(addr string, cluster func() string) (frames.Conn, error) {
 	n := c.nodes[addr]
 	if n == nil {
 		return nil, fmt.Errorf("no such host %q", addr)
@@ -200,10 +203,10 @@ func (f *fakeConn) arrive(ctx context.Context) error {
 	closed := false
 	f.n.c.change(func() { n, closed = *f.n, f.closed })
 	if closed {
-		return &client.NotSent{Err: errors.New("connection is closed")}
+		return &status.NotSent{Err: errors.New("connection is closed")}
 	}
 	if n.down {
-		return &client.NotSent{Err: errors.New("connection refused")}
+		return &status.NotSent{Err: errors.New("connection refused")}
 	}
 	if err := await(ctx, n.stuck); err != nil {
 		return err
@@ -264,7 +267,7 @@ func (f *fakeConn) lost() (err error) {
 	return err
 }
 
-func (f *fakeConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) client.Started {
+func (f *fakeConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) frames.Started {
 	return startCall(deadline, told, func(ctx context.Context) (*seqpb.AllocReply, error) {
 		f.n.c.change(func() { f.n.arrivals++ })
 		if err := f.arrive(ctx); err != nil {
@@ -333,7 +336,7 @@ func (f *fakeConn) answerLater(ctx context.Context, req *seqpb.AllocRequest, rep
 	return rep, nil
 }
 
-func (f *fakeConn) StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) client.Started {
+func (f *fakeConn) StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) frames.Started {
 	return startCall(deadline, told, func(ctx context.Context) (*seqpb.CurrentReply, error) {
 		f.n.c.change(func() { f.n.readTimeouts = append(f.n.readTimeouts, req.TimeoutMs) })
 		err := f.arrive(ctx)
@@ -350,7 +353,7 @@ func (f *fakeConn) StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, t
 	})
 }
 
-func startCall[R any](deadline time.Time, told func(*R, error), call func(context.Context) (*R, error)) client.Started {
+func startCall[R any](deadline time.Time, told func(*R, error), call func(context.Context) (*R, error)) frames.Started {
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	go func() {
 		defer cancel()
@@ -404,7 +407,7 @@ func (f *fakeConn) GetRoutes(ctx context.Context, req *seqpb.RoutesRequest) (*se
 	return f.n.GetRoutes(ctx, req)
 }
 
-func (f *fakeConn) WatchRoutes(ctx context.Context, req *seqpb.RoutesRequest) (client.RouteStream, error) {
+func (f *fakeConn) WatchRoutes(ctx context.Context, req *seqpb.RoutesRequest) (frames.RouteStream, error) {
 	if err := f.arrive(ctx); err != nil {
 		return nil, err
 	}
@@ -412,7 +415,7 @@ func (f *fakeConn) WatchRoutes(ctx context.Context, req *seqpb.RoutesRequest) (c
 	return openStream(ctx, f.n, func(s *fakeStream[seqpb.RouteTable]) error { return f.n.WatchRoutes(req, s) }), nil
 }
 
-func (f *fakeConn) WatchKeys(ctx context.Context, req *seqpb.WatchKeysRequest) (client.KeyStream, error) {
+func (f *fakeConn) WatchKeys(ctx context.Context, req *seqpb.WatchKeysRequest) (frames.KeyStream, error) {
 	if err := f.arrive(ctx); err != nil {
 		return nil, err
 	}
@@ -429,9 +432,37 @@ func (f *fakeConn) WatchKeys(ctx context.Context, req *seqpb.WatchKeysRequest) (
 	if err != nil {
 		return nil, err
 	}
-	s := openStream(ctx, f.n, func(s *fakeStream[seqpb.KeyValues]) error { return f.n.WatchKeys(req, s) })
+	edits := make(chan *seqpb.WatchKeysRequest, 1)
+	s := openStream(ctx, f.n, func(s *fakeStream[seqpb.KeyValues]) error {
+		if f.n.fixedStreams {
+			req.Editable = false
+		}
+		return f.n.WatchKeys(req, keysServer{s, edits})
+	})
 	s.closed = func() { f.n.keysOpen-- }
-	return s, nil
+	return keysClient{s, edits}, nil
+}
+
+// keysClient and keysServer are the two ends of a watch.
+type keysClient struct {
+	*fakeStream[seqpb.KeyValues]
+	edits chan *seqpb.WatchKeysRequest
+}
+
+type keysServer keysClient
+
+func (c keysClient) Send(edit *seqpb.WatchKeysRequest) error {
+	c.edits <- edit
+	return nil
+}
+
+func (s keysServer) Recv() (*seqpb.WatchKeysRequest, error) {
+	select {
+	case edit := <-s.edits:
+		return edit, nil
+	case <-s.ctx.Done():
+		return nil, s.ctx.Err()
+	}
 }
 
 // fakeStream implements both the client side and the server side of a subscription.
@@ -548,16 +579,16 @@ type fixedReplyTransport struct {
 }
 
 type fixedReplyConn struct {
-	client.Conn
+	frames.Conn
 	rep *seqpb.AllocReply
 }
 
-func (l fixedReplyTransport) Dial(addr string) (client.Conn, error) {
-	c, err := l.fakeCluster.Dial(addr)
+func (l fixedReplyTransport) Dial(addr string, cluster func() string) (frames.Conn, error) {
+	c, err := l.fakeCluster.Dial(addr, cluster)
 	return fixedReplyConn{c, l.rep}, err
 }
 
-func (l fixedReplyConn) StartAlloc(_ time.Time, _ *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) client.Started {
+func (l fixedReplyConn) StartAlloc(_ time.Time, _ *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) frames.Started {
 	go told(l.rep, nil)
 	return started(func() {})
 }

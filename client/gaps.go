@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -52,7 +53,7 @@ func (c *Client) gapsMany(ctx context.Context, trace *callTrace, keys []Key) ([]
 	failed := c.runUnbatched(ctx, trace, methodGaps, ops, &unbatched{
 		batchMax: c.opts.maxBatch,
 		variant:  func(*op) (none [4]bool) { return none },
-		send: func(ctx context.Context, conn Conn, batch []*op) error {
+		send: func(ctx context.Context, conn frames.Conn, batch []*op) error {
 			return sendGaps(ctx, conn, table.Map.Version, batch, out)
 		},
 	}, func(i int, err error) { out[i].Key, out[i].Err = keys[i], err })
@@ -63,7 +64,7 @@ func (c *Client) gapsMany(ctx context.Context, trace *callTrace, keys []Key) ([]
 // changed owner.
 const gapsTimeout = time.Second
 
-func sendGaps(ctx context.Context, conn Conn, mapVersion uint64, batch []*op, out []KeyGaps) error {
+func sendGaps(ctx context.Context, conn frames.Conn, mapVersion uint64, batch []*op, out []KeyGaps) error {
 	req := &seqpb.GapsRequest{Space: batch[0].space.Name, MapVersion: mapVersion}
 	for _, k := range batch {
 		k.key.appendTo(k.id, k.space, &req.Uids, &req.Names)

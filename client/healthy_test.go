@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/admission"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -83,13 +84,13 @@ type healthyCluster struct {
 }
 
 type healthyConn struct {
-	client.Conn
+	frames.Conn
 	cluster *healthyCluster
 	node    *admission.Node
 }
 
-func (h *healthyCluster) Dial(addr string) (client.Conn, error) {
-	c, err := h.fakeCluster.Dial(addr)
+func (h *healthyCluster) Dial(addr string, cluster func() string) (frames.Conn, error) {
+	c, err := h.fakeCluster.Dial(addr, cluster)
 	return healthyConn{c, h, admission.NewNode(func() {})}, err
 }
 
@@ -116,7 +117,7 @@ func (h *healthyCluster) joinCommit() (ends time.Time) {
 	return h.commitEnd
 }
 
-func (c healthyConn) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) client.Started {
+func (c healthyConn) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) frames.Started {
 	h := c.cluster
 	return startCall(deadline, told, func(context.Context) (*seqpb.AllocReply, error) {
 		oneWay := h.current(h.roundTrip) / 2

@@ -36,19 +36,6 @@ func (r *routes) wrongCluster() error {
 	return fmt.Errorf("%w: the client's addresses lead to the cluster with ID %s, not %s", ErrWrongCluster, *other, r.expectedID())
 }
 
-type clusterTransport interface {
-	// ForCluster returns a Transport that sends the expected cluster ID with each call, so that
-	// other clusters reject the call. Route requests are not checked.
-	ForCluster(id func() string) Transport
-}
-
-var _ clusterTransport = framesTransport{}
-
-func (t framesTransport) ForCluster(id func() string) Transport {
-	t.cluster = id
-	return t
-}
-
 // expectedID returns the ID of the cluster in which calls must run. Without WithClusterID, it is
 // empty until the first route table arrives.
 func (r *routes) expectedID() string {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -53,14 +54,15 @@ func TestDialWithCachedRoutesWaitsOnlyForASeedThatNamesAnotherCluster(t *testing
 				}
 				other := newFake("seed:1")
 				other.change(func() { other.ID = "id-2" })
-				transport := client.Identifying{Transport: besideOld{newFake("a:1"), other}, Identify: func(ctx context.Context, _ string) string {
+				transport := client.WithTransport(besideOld{newFake("a:1"), other})
+				identify := client.WithIdentify(func(ctx context.Context, _ string) string {
 					if pause(ctx, c.latency) != nil {
 						return ""
 					}
 					return "id-2"
-				}}
+				})
 				began := time.Now()
-				cl, err := client.Dial(t.Context(), []string{"seed:1"}, client.WithTransport(transport), client.WithSeed(1), cache)
+				cl, err := client.Dial(t.Context(), []string{"seed:1"}, transport, identify, client.WithSeed(1), cache)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -76,9 +78,9 @@ func TestDialWithCachedRoutesWaitsOnlyForASeedThatNamesAnotherCluster(t *testing
 // besideOld reaches two running clusters, which have different addresses.
 type besideOld struct{ old, other *fakeCluster }
 
-func (b besideOld) Dial(addr string) (client.Conn, error) {
+func (b besideOld) Dial(addr string, cluster func() string) (frames.Conn, error) {
 	if b.other.nodes[addr] != nil {
-		return b.other.Dial(addr)
+		return b.other.Dial(addr, cluster)
 	}
-	return b.old.Dial(addr)
+	return b.old.Dial(addr, cluster)
 }

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/frames"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/router"
 )
 
@@ -26,7 +28,7 @@ type node struct {
 
 	mu    sync.Mutex // guards the fields below
 	lanes []*lane
-	conn  Conn
+	conn  frames.Conn
 	// refs counts the users of the connection: batches in flight, subscriptions and unbatched
 	// calls. The connection stays open while the count is above 0.
 	refs int
@@ -135,11 +137,11 @@ func timeoutMillis(left time.Duration) uint32 {
 
 // connect returns the node's connection, and dials if there is none. The caller must have
 // incremented node.refs.
-func (n *node) connect() (Conn, error) {
+func (n *node) connect() (frames.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.conn == nil {
-		conn, err := n.pool.opts.transport.Dial(n.addr)
+		conn, err := n.pool.opts.transport.Dial(n.addr, n.pool.routes.expectedID)
 		if err != nil {
 			return nil, err
 		}
@@ -178,10 +180,10 @@ func (n *node) release() {
 }
 
 // unref drops a reference, and returns the connection if the caller must close it.
-func (n *node) unref() Conn {
+func (n *node) unref() frames.Conn {
 	n.mu.Lock()
 	n.refs--
-	var conn Conn
+	var conn frames.Conn
 	if n.retired && n.refs == 0 {
 		conn, n.conn = n.conn, nil
 		n.unhook()
@@ -237,7 +239,7 @@ func (p *pool) notAnswering() (addrs []string) {
 }
 
 // use runs f on the connection to an address, bypassing the batch queues.
-func (p *pool) use(addr string, f func(Conn) error) error {
+func (p *pool) use(addr string, f func(frames.Conn) error) error {
 	n := p.get(addr)
 	for !n.acquire() { // the node left the pool after the lookup, so look it up again
 		n = p.get(addr)
@@ -245,7 +247,7 @@ func (p *pool) use(addr string, f func(Conn) error) error {
 	defer n.release()
 	conn, err := n.connect()
 	if err != nil {
-		return &NotSent{Err: err}
+		return &status.NotSent{Err: err}
 	}
 	return f(conn)
 }

@@ -11,8 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/relay"
-	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // These are the default values of the options.
@@ -25,8 +23,9 @@ const (
 
 type options struct {
 	relay          RelayMode
-	transport      Transport
+	transport      frames.Transport
 	frames         framesTransport
+	identify       func(ctx context.Context, addr string) string // see seedCheck
 	tls            *tlsSettings
 	cluster        string
 	clusterID      string
@@ -55,9 +54,6 @@ func defaults() options {
 		rand:           &lockedRand{r: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))},
 	}
 }
-
-// WithTransport replaces the network transport, for tests and simulations.
-func WithTransport(t Transport) Option { return func(o *options) { o.transport = t } }
 
 // WithToken authenticates to clusters that have users (docs/operate/security.md). Keep tokens in
 // files or the environment, not in code. Whitespace around the token is ignored.
@@ -113,9 +109,12 @@ func WithLogger(l *slog.Logger) Option {
 	return func(o *options) { o.logger, o.clusterLog = l, l }
 }
 
-// WithSeed makes the order of servers and the jitter of back-offs repeatable.
-func WithSeed(seed uint64) Option {
-	return func(o *options) { o.rand = &lockedRand{r: rand.New(rand.NewPCG(seed, 0))} }
+// wire applies the internal settings.
+func (o *options) wire(w frames.Wiring) {
+	o.transport = w.Transport
+	if w.Rand != nil {
+		o.rand = &lockedRand{r: rand.New(w.Rand)}
+	}
 }
 
 func (o *options) validate() error {
@@ -180,62 +179,7 @@ func (l *lockedRand) float() float64 {
 	return l.r.Float64()
 }
 
-// Transport connects to AllocSvrs. The default uses the frames protocol (docs/reference/frames.md).
-type Transport interface {
-	// Dial returns a connection without waiting for it to be established.
-	Dial(addr string) (Conn, error)
-}
-
-// Conn is a connection to one node. It must be safe for concurrent use, and must connect and
-// reconnect automatically.
-//
-// A call's error determines whether the client may retry it:
-//   - If the error has a method SeqCode() seqpb.Code (NotSent, status.Failure), the call was not
-//     executed, unless the code is CODE_UNKNOWN_RESULT.
-//   - Otherwise the call may have been executed. When in doubt, return an error without a code.
-type Conn interface {
-	// StartAlloc and StartCurrent send a request without blocking. The Conn must call the callback
-	// with the final outcome exactly once, from another goroutine. It may do so before the method
-	// returns. The callback never blocks or closes the connection. The client does not wait for a
-	// reply after the deadline.
-	//
-	// If req.Incremental is set, the Conn may first call the callback with partial replies, which
-	// have their More field set.
-	StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) Started
-	StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) Started
-	Gaps(context.Context, *seqpb.GapsRequest) (*seqpb.GapsReply, error)
-	GetRoutes(context.Context, *seqpb.RoutesRequest) (*seqpb.RouteTable, error)
-	WatchRoutes(context.Context, *seqpb.RoutesRequest) (RouteStream, error)
-	WatchKeys(context.Context, *seqpb.WatchKeysRequest) (KeyStream, error)
-	// Close is called once no call is in flight.
-	Close() error
-}
-
-// Started is a handle for canceling a request in flight.
-type Started interface {
-	// Cancel ends the call as its deadline would. The callback receives the outcome soon
-	// afterwards.
-	Cancel()
-}
-
-// RouteStream is a subscription to route changes. It ends when its context ends, when Close is
-// called, or when the server ends it.
-type RouteStream interface {
-	Recv() (*seqpb.RouteTable, error)
-	Close() error
-}
-
-// KeyStream is a subscription to changes of key counters. It ends under the same conditions as a
-// RouteStream.
-type KeyStream interface {
-	Recv() (*seqpb.KeyValues, error)
-	Close() error
-}
-
-// NotSent wraps the error of a call that was certainly not executed: either the dial failed, or the
-// server reported that it did not accept the call.
-type NotSent = status.NotSent
-
+// framesTransport is the default transport.
 type framesTransport struct {
 	dialer *relay.Dialer
 	// secure performs the TLS handshake on a new connection. It is nil without TLS.
@@ -243,34 +187,14 @@ type framesTransport struct {
 	secure func(c net.Conn, addr string) (net.Conn, error)
 	// token returns the login token. It is nil if the client does not log in.
 	token func() string
-	// cluster returns the cluster ID that servers must have to accept the client's calls.
-	cluster func() string
 }
 
-func (t framesTransport) Dial(addr string) (Conn, error) {
+func (t framesTransport) Dial(addr string, cluster func() string) (frames.Conn, error) {
 	c, err := frames.DialVia(t.dialer, addr, t.secure)
 	if err != nil {
 		return nil, err
 	}
 	c.LogIn(t.token)
-	c.ExpectCluster(t.cluster)
-	return framesConn{c}, nil
-}
-
-type framesConn struct{ *frames.Client }
-
-func (c framesConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) Started {
-	return c.Client.StartAlloc(deadline, req, told)
-}
-
-func (c framesConn) StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) Started {
-	return c.Client.StartCurrent(deadline, req, told)
-}
-
-func (c framesConn) WatchRoutes(ctx context.Context, req *seqpb.RoutesRequest) (RouteStream, error) {
-	return c.Client.WatchRoutes(ctx, req), nil
-}
-
-func (c framesConn) WatchKeys(ctx context.Context, req *seqpb.WatchKeysRequest) (KeyStream, error) {
-	return c.Client.WatchKeys(ctx, req), nil
+	c.ExpectCluster(cluster)
+	return c.AsConn(), nil
 }

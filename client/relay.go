@@ -23,7 +23,7 @@ const (
 	RelayAlways = RelayMode(relay.Always)
 )
 
-// WithRelay sets the RelayMode. It has no effect on a custom Transport.
+// WithRelay sets the RelayMode.
 func WithRelay(mode RelayMode) Option { return func(o *options) { o.relay = mode } }
 
 func (o *options) relayDialer(servers []string) *relay.Dialer {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/backoff"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -214,7 +215,7 @@ func (r *routes) fetch(ctx context.Context, set string, isPoll bool) error {
 func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.frames.dialer.Limits().Extend(fetchTimeout))
 	defer cancel()
-	return r.pool.use(addr, func(c Conn) error {
+	return r.pool.use(addr, func(c frames.Conn) error {
 		d, t, err := getRoutes(ctx, c, &seqpb.RoutesRequest{Cluster: r.cluster(), Set: set})
 		if err != nil {
 			return err
@@ -232,7 +233,7 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 }
 
 // getRoutes returns the reply to a request for routes, both as an update and as a table.
-func getRoutes(ctx context.Context, c Conn, q *seqpb.RoutesRequest) (d router.Delta, t *router.Table, err error) {
+func getRoutes(ctx context.Context, c frames.Conn, q *seqpb.RoutesRequest) (d router.Delta, t *router.Table, err error) {
 	pb, err := c.GetRoutes(ctx, q)
 	if err == nil {
 		d, err = router.ParseDelta(pb)
@@ -327,7 +328,7 @@ func (r *routes) watch(ctx context.Context, addr string, patience time.Duration)
 	// routes change.
 	silent := time.AfterFunc(patience, cancel)
 	defer silent.Stop()
-	err = r.pool.use(addr, func(c Conn) error {
+	err = r.pool.use(addr, func(c frames.Conn) error {
 		stream, err := c.WatchRoutes(ctx, &seqpb.RoutesRequest{Cluster: r.cluster()})
 		if err != nil {
 			return err

@@ -46,10 +46,6 @@ type seedCheck struct {
 	sawOther atomic.Bool
 }
 
-type identifyingTransport interface {
-	identify(ctx context.Context, addr string) string
-}
-
 // identify uses a new connection, because an established one outlives a change of a DNS record or of a
 // load balancer. It sends no token.
 func (t framesTransport) identify(ctx context.Context, addr string) (id string) {

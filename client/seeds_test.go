@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/innode"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
 )
@@ -52,7 +52,9 @@ func (r *repointed) at(addr string) *fakeCluster {
 	return r.old
 }
 
-func (r *repointed) Dial(addr string) (client.Conn, error) { return r.at(addr).Dial(addr) }
+func (r *repointed) Dial(addr string, cluster func() string) (frames.Conn, error) {
+	return r.at(addr).Dial(addr, cluster)
+}
 
 func (r *repointed) client(t *testing.T, opts ...client.Option) *client.Client {
 	identify := func(_ context.Context, addr string) string {
@@ -61,7 +63,7 @@ func (r *repointed) client(t *testing.T, opts ...client.Option) *client.Client {
 		}
 		return r.at(addr).ID
 	}
-	return dial(t, r.old, append(opts, client.WithTransport(client.Identifying{Transport: r, Identify: identify}))...)
+	return dial(t, r.old, append(opts, client.WithTransport(r), client.WithIdentify(identify))...)
 }
 
 // work allocates from uid 0 once a second, and returns the last number.
@@ -136,8 +138,9 @@ func TestClientWithAClusterIDFailsAlthoughItsClusterStillAnswers(t *testing.T) {
 func TestClientOfANodeHoldsNoVote(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		r := newRepointed()
-		foreign := client.Identifying{Transport: r, Identify: func(context.Context, string) string { return "id-2" }}
-		c, err := client.Dial(innode.Mark(t.Context()), threeSeeds, discardLog, client.WithTransport(foreign))
+		foreign := client.WithIdentify(func(context.Context, string) string { return "id-2" })
+		ctx := frames.WithWiring(t.Context(), frames.Wiring{Transport: r, InNode: true})
+		c, err := client.Dial(ctx, threeSeeds, discardLog, foreign)
 		testenv.Must(t, err)
 		defer c.Close()
 		testenv.Must(t, firstFailure(t, c, 20))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/backoff"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -131,7 +132,7 @@ func (r *routes) probe(ctx context.Context, set string, key Key) error {
 }
 
 func (r *routes) probeNode(ctx context.Context, addr string, req *seqpb.GapsRequest) error {
-	err := r.pool.use(addr, func(c Conn) error {
+	err := r.pool.use(addr, func(c frames.Conn) error {
 		_, err := c.Gaps(ctx, req)
 		return err
 	})

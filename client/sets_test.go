@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -19,10 +20,10 @@ import (
 // other uids. Neither Set knows the other's AllocSvrs, only the address of its store.
 type twoSets map[string]*fakeCluster
 
-func (s twoSets) Dial(addr string) (client.Conn, error) {
+func (s twoSets) Dial(addr string, cluster func() string) (frames.Conn, error) {
 	for _, f := range s {
 		if f.nodes[addr] != nil {
-			return f.Dial(addr)
+			return f.Dial(addr, cluster)
 		}
 	}
 	return nil, context.DeadlineExceeded

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/clock/monotonic"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -20,7 +21,7 @@ type unbatched struct {
 	variant func(*op) [4]bool
 	// send makes one request. It reports the failure of a single key in op.reply, and the failure of the
 	// whole request by returning an error.
-	send func(ctx context.Context, conn Conn, batch []*op) error
+	send func(ctx context.Context, conn frames.Conn, batch []*op) error
 
 	senders sync.WaitGroup
 	// latest has a channel for each group, which the group's latest sender closes when it ends. The next sender
@@ -93,7 +94,7 @@ func (u *unbatched) request(k *call, addr string, set *setState, batch []*op) {
 	if k.ctx.Err() != nil {
 		return
 	}
-	err := k.c.pool.use(addr, func(conn Conn) error { return u.send(k.ctx, conn, batch) })
+	err := k.c.pool.use(addr, func(conn frames.Conn) error { return u.send(k.ctx, conn, batch) })
 	if k.ctx.Err() != nil && err != nil {
 		return // The context has ended, so the call fails these operations itself.
 	}

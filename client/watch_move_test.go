@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/changefeed"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -18,7 +19,7 @@ import (
 
 // script is a transport on which the test plays the nodes' part of editable streams.
 type script struct {
-	client.Transport
+	frames.Transport
 	t      *testing.T
 	opened chan *scriptedStream
 	watch  *client.KeyWatch
@@ -29,7 +30,7 @@ type script struct {
 }
 
 type scriptedConn struct {
-	client.Conn
+	frames.Conn
 	*script
 }
 
@@ -43,12 +44,12 @@ type scriptedStream struct {
 	late atomic.Pointer[seqpb.KeyValues]
 }
 
-func (s *script) Dial(addr string) (client.Conn, error) {
-	conn, err := s.Transport.Dial(addr)
+func (s *script) Dial(addr string, cluster func() string) (frames.Conn, error) {
+	conn, err := s.Transport.Dial(addr, cluster)
 	return scriptedConn{conn, s}, err
 }
 
-func (c scriptedConn) WatchKeys(ctx context.Context, q *seqpb.WatchKeysRequest) (client.KeyStream, error) {
+func (c scriptedConn) WatchKeys(ctx context.Context, q *seqpb.WatchKeysRequest) (frames.KeyStream, error) {
 	s := &scriptedStream{t: c.t, ctx: ctx}
 	s.requests, s.messages = make(chan *seqpb.WatchKeysRequest, 1), make(chan *seqpb.KeyValues)
 	c.opened <- s
@@ -233,12 +234,13 @@ func TestKeyWhoseFirstValueArrivesDuringAMoveIsReadAgain(t *testing.T) {
 	})
 }
 
-func TestWatchThatMovesToAnOldNodeReadsItsKeys(t *testing.T) {
+func TestWatchWhoseFirstKeysAreRefusedDuringAMoveReadsTheOthers(t *testing.T) {
 	inScript(t, func(s *script, first *scriptedStream) {
 		close(first.messages)
-		fixed := <-s.opened
-		fixed.expect(true, 5, 4)
-		fixed.messages <- &seqpb.KeyValues{}
+		refusing := <-s.opened
+		refusing.expect(true, 5, 4)
+		denied := seqpb.Code_CODE_UNAUTHORIZED
+		refusing.messages <- &seqpb.KeyValues{Failures: []*seqpb.Failure{{Index: 0, Code: denied}, {Index: 1, Code: denied}}}
 		(<-s.opened).expect(false, 3, 2)
 	})
 }

@@ -27,15 +27,10 @@ func (q *keyQueues) len() int { return len(q.joins) + len(q.resent) }
 // keyQueue holds keys that wait to be sent.
 type keyQueue []*watchedKey
 
-func anyKey(*watchedKey) bool { return true }
-
-// take removes up to limit keys from the queue, as long as they fit.
-func (q *keyQueue) take(limit int, fits func(*watchedKey) bool) (keys []*watchedKey) {
+// take removes up to limit keys from the queue, as long as they fit in a request.
+func (q *keyQueue) take(limit int) (keys []*watchedKey) {
 	for bytes := 0; len(*q) > 0 && len(keys) < limit && bytes < keyBytesMax; {
 		if k := (*q)[0]; !k.removed {
-			if !fits(k) {
-				return keys
-			}
 			keys, bytes = append(keys, k), bytes+k.requestBytes()
 		}
 		*q = (*q)[1:]

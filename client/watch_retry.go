@@ -34,8 +34,6 @@ type watchRetry struct {
 	overdue bool
 	// permanent is set if the keys are not tried again.
 	permanent bool
-	// alone is set if each key must ask on its own, to learn which of them a node has refused.
-	alone bool
 }
 
 func (r *watchRetry) failureOf(k *watchedKey) KeyFailure {
@@ -56,8 +54,6 @@ type watchFailures struct {
 	// node is where the keys failed, or nil if they had no route.
 	node    *node
 	retries map[failureID]*watchRetry
-	// several is set if a node has refused a request as a whole, without saying which key is to blame.
-	several bool
 }
 
 type failureID struct {
@@ -115,8 +111,6 @@ func (f *watchFailures) newRetry(before *watchRetry, id terms.Key, why *reply) *
 	switch {
 	case next == stepNow:
 		r.redirects++
-	case next == stepFail && f.several:
-		r.alone = true
 	case next == stepFail:
 		r.permanent = true
 	default:

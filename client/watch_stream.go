@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/changefeed"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -29,12 +30,8 @@ var (
 	errNodeLeaving = errors.New("the node is about to stop")
 	errLeftCluster = errors.New("the node has left the cluster")
 	errRestored    = errors.New("the cluster has been restored")
+	errNotEditable = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the node is too old to change the keys of a watch: upgrade the cluster")
 )
-
-// watchEditor is the optional method of a KeyStream. The released interface cannot gain it.
-type watchEditor interface {
-	Send(*seqpb.WatchKeysRequest) error
-}
 
 // keyStream is a subscription to keys on one node. watchHub.mu guards the fields that change.
 type keyStream struct {
@@ -50,9 +47,8 @@ type keyStream struct {
 	removals []uint32
 	// sent counts the requests, and applied those that the node has answered.
 	sent, applied uint64
-	// editable is set once the node has agreed to edits, which then go to editor.
-	editable bool
-	editor   watchEditor
+	// editor takes the edits. It is nil until the node has answered the first request.
+	editor frames.KeyStream
 	// pauseEnds is the earliest time for an edit that is not full. joinsTurn is set if the last edit had joins.
 	pauseEnds time.Time
 	joinsTurn bool
@@ -61,10 +57,6 @@ type keyStream struct {
 	move     *watchMove
 	// retired is set once the stream has been closed or is moving. Its end then fails no key.
 	retired bool
-}
-
-func (k *watchedKey) refusedAsBusy() bool {
-	return k.retry != nil && k.retry.code == seqpb.Code_CODE_BUSY
 }
 
 // open starts a stream for keys that have none. If they are the first of a move, it resumes that.
@@ -140,13 +132,12 @@ func (s *keyStream) close() {
 func (s *keyStream) run(req *seqpb.WatchKeysRequest) error {
 	silent := time.AfterFunc(silentMax, func() { s.stop(errSilent) })
 	defer silent.Stop()
-	return s.target.hub.c.pool.use(s.target.addr, func(c Conn) error {
+	return s.target.hub.c.pool.use(s.target.addr, func(c frames.Conn) error {
 		stream, err := c.WatchKeys(s.ctx, req)
 		if err != nil {
 			return err
 		}
 		defer stream.Close()
-		editor, _ := stream.(watchEditor)
 		patience := silentMax
 		for {
 			m, err := stream.Recv()
@@ -154,7 +145,7 @@ func (s *keyStream) run(req *seqpb.WatchKeysRequest) error {
 				return err
 			}
 			silent.Stop() // Waiting for the hub's lock is not the node's silence.
-			if err := s.apply(m, editor); err != nil {
+			if err := s.apply(m, stream); err != nil {
 				return err
 			}
 			s.target.hub.c.routes.checkSeedsIfDue(time.Now())
@@ -167,6 +158,9 @@ func (s *keyStream) run(req *seqpb.WatchKeysRequest) error {
 }
 
 func (s *keyStream) validate(m *seqpb.KeyValues) error {
+	if m.Edits == 0 && len(m.Index) > 0 {
+		return errNotEditable
+	}
 	if len(m.Index) != len(m.Current) {
 		return fmt.Errorf("%w: %d values of %d keys", errMalformed, len(m.Current), len(m.Index))
 	}
@@ -184,7 +178,7 @@ func (s *keyStream) validate(m *seqpb.KeyValues) error {
 }
 
 // apply takes a message, unless any part of it is invalid.
-func (s *keyStream) apply(m *seqpb.KeyValues, editor watchEditor) error {
+func (s *keyStream) apply(m *seqpb.KeyValues, editor frames.KeyStream) error {
 	h := s.target.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -197,8 +191,8 @@ func (s *keyStream) apply(m *seqpb.KeyValues, editor watchEditor) error {
 	if s.applied == 0 {
 		s.learnOfRestore()
 	}
-	if applied := max(1, m.Edits); applied > s.applied {
-		s.applied, s.editable, s.editor = applied, m.Edits > 0 && editor != nil, editor
+	if m.Edits > s.applied {
+		s.applied, s.editor = m.Edits, editor
 		notify.Ring(h.wake)
 	}
 	for j, i := range m.Index {
@@ -243,7 +237,7 @@ func (s *keyStream) applyPosition(m *seqpb.KeyValues) error {
 		s.move.retry = nil
 	}
 	switch {
-	case !s.editable:
+	case s.applied == 0: // A node that admits none of the first keys lists their failures, and ends the stream.
 		s.giveUpPosition()
 	case m.Leaving && s.movable():
 		s.startMove(&reply{code: seqpb.Code_CODE_UNAVAILABLE, cause: errNodeLeaving})
@@ -303,7 +297,6 @@ func (s *keyStream) ended(err error) {
 	}
 	failures := h.newFailures(s.node)
 	defer failures.schedule()
-	failures.several = s.added > 1
 	for _, k := range s.detachAll() {
 		failures.add(k, why)
 	}

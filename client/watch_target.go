@@ -11,8 +11,8 @@ const editPause = 5 * time.Millisecond
 // targetID says which keys can share a stream.
 type targetID struct{ addr, space, user string }
 
-// watchTarget has the streams to one node for one space. That is one editable stream, and those that have
-// moved here. Older nodes have fixed streams instead (watch_fixed.go). watchHub.mu guards it.
+// watchTarget has the streams to one node for one space. That is one stream, and those that have
+// moved here. watchHub.mu guards it.
 //
 // A stream gets keys only while no earlier request is unanswered. A client that starts with a million keys
 // therefore sends them as fast as the node admits them, and a node that is down is asked only once.
@@ -26,20 +26,13 @@ type watchTarget struct {
 // send opens or edits streams. It returns when it must be called again without an event, or zero.
 func (t *watchTarget) send(now time.Time) (next time.Time) {
 	t.closeEmpty()
-	needsStream := true
-	for _, s := range t.streams {
-		switch {
-		case s.unanswered():
-			needsStream = false
-		case s.editable:
-			needsStream = false
-			next = earlier(next, t.sendEdit(s, now))
-		default:
-			s.removals = nil // The node goes on reporting these keys until the stream is merged or closed.
-		}
-	}
-	if needsStream {
+	if len(t.streams) == 0 {
 		t.openNext()
+	}
+	for _, s := range t.streams {
+		if !s.unanswered() {
+			next = earlier(next, t.sendEdit(s, now))
+		}
 	}
 	return next
 }
@@ -53,10 +46,10 @@ func (t *watchTarget) sendEdit(s *keyStream, now time.Time) (next time.Time) {
 	s.joinsTurn = due && !(resending && s.joinsTurn)
 	switch {
 	case s.joinsTurn:
-		s.edit(s.attach(t.queue.joins.take(batchMax, anyKey)))
+		s.edit(s.attach(t.queue.joins.take(batchMax)))
 		s.pauseEnds = now.Add(editPause)
 	case len(t.queue.resent) > 0:
-		s.edit(s.attach(t.queue.resent.take(batchMax, anyKey)))
+		s.edit(s.attach(t.queue.resent.take(batchMax)))
 	case s.move != nil:
 		s.edit(s.attachResumed(s.move.take(t.hub)))
 	case changed:
@@ -65,11 +58,10 @@ func (t *watchTarget) sendEdit(s *keyStream, now time.Time) (next time.Time) {
 	return next
 }
 
-// openNext opens a stream for the next keys. The node's first message tells whether it is editable.
+// openNext opens a stream for the next keys.
 func (t *watchTarget) openNext() {
 	for _, q := range []*keyQueue{&t.queue.resent, &t.queue.joins} {
-		if keys := q.takeAlike(t.hub.c.opts.maxBatch); len(keys) > 0 {
-			t.mergeFixed(keys)
+		if keys := q.take(t.hub.c.opts.maxBatch); len(keys) > 0 {
 			t.open(keys, nil)
 			return
 		}
@@ -79,7 +71,7 @@ func (t *watchTarget) openNext() {
 // closeEmpty closes the streams that have no keys left, unless they are about to get some.
 func (t *watchTarget) closeEmpty() {
 	t.streams = slices.DeleteFunc(t.streams, func(s *keyStream) bool {
-		unused := len(s.keys) == 0 && s.move == nil && (!s.editable || t.queue.len() == 0)
+		unused := len(s.keys) == 0 && s.move == nil && (s.applied == 0 || t.queue.len() == 0)
 		if unused {
 			s.close()
 		}

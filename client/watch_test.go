@@ -4,17 +4,14 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
-
-// The fake nodes have fixed streams, like those of release 0.7.0. Package node/cluster tests editable ones.
 
 // drain returns what a watch reports within a second.
 func drain(t *testing.T, w *client.KeyWatch) (values map[client.Key]int64, refused []client.KeyFailure) {
@@ -84,17 +81,10 @@ func TestClosedWatchEndsItsStreamsAndItsCallers(t *testing.T) {
 	})
 }
 
-func TestOldNodeThatRefusesOneKeyStillServesTheOthers(t *testing.T) {
+func TestNodeThatRefusesOneKeyStillServesTheOthers(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
-		f.change(func() {
-			f.nodes["a:1"].refuse = func(asked []string) error {
-				if slices.Contains(asked, "3") {
-					return status.Refusef(seqpb.Code_CODE_UNAUTHORIZED, "no")
-				}
-				return nil
-			}
-		})
+		f.change(func() { f.nodes["a:1"].fail = failing("3", seqpb.Code_CODE_UNAUTHORIZED) })
 		w := dial(t, f).NewWatch()
 		defer w.Close()
 		testenv.Must(t, w.Add(client.UID(1), client.UID(2), client.UID(3), client.UID(4)))
@@ -105,7 +95,32 @@ func TestOldNodeThatRefusesOneKeyStillServesTheOthers(t *testing.T) {
 	})
 }
 
-func TestManyWatchesShareTheStreamsOfAnOldNode(t *testing.T) {
+// failing returns a fail function for one key.
+func failing(key string, code seqpb.Code) func(string) seqpb.Code {
+	return func(asked string) seqpb.Code {
+		if asked == key {
+			return code
+		}
+		return seqpb.Code_CODE_OK
+	}
+}
+
+func TestWatchIsRefusedAtANodeWithoutEditableStreams(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1")
+		f.nodes["a:1"].fixedStreams = true
+		w := dial(t, f).NewWatch()
+		defer w.Close()
+		testenv.Must(t, w.Add(client.UID(1), client.UID(2)))
+		values, refused := drain(t, w)
+		if len(values) != 0 || len(refused) != 2 || !errors.Is(refused[0].Err, client.ErrInvalidArgument) ||
+			!strings.Contains(refused[0].Err.Error(), "upgrade the cluster") {
+			t.Errorf("values %v, refused %v", values, refused)
+		}
+	})
+}
+
+func TestManyWatchesShareOneStream(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
@@ -115,7 +130,7 @@ func TestManyWatchesShareTheStreamsOfAnOldNode(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		f.change(func() {
-			if n := f.nodes["a:1"].keysOpen; n > 5 {
+			if n := f.nodes["a:1"].keysOpen; n != 1 {
 				t.Errorf("%d streams are open", n)
 			}
 		})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -194,7 +193,7 @@ func TestWatchKeysRejectsInvalidKeysAndEndsOnClose(t *testing.T) {
 	})
 }
 
-func TestWatchKeysMergesStreamsWhenKeysMoveToSameNode(t *testing.T) {
+func TestWatchKeysUsesOneStreamForKeysThatMoveToSameNode(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.change(func() { f.moveAll("a:1") })
@@ -226,10 +225,10 @@ func TestWatchKeysMergesStreamsWhenKeysMoveToSameNode(t *testing.T) {
 			w.want(k, 1)
 		}
 		f.change(func() {
-			if n := f.nodes["b:1"].keyWatches; n > 2*fakeSections {
+			if n := f.nodes["b:1"].keyWatches; n != 1 {
 				t.Errorf("%d streams were opened for %d moves", n, fakeSections)
 			}
-			if n := f.nodes["b:1"].keysOpen; n > 4 {
+			if n := f.nodes["b:1"].keysOpen; n != 1 {
 				t.Errorf("%d streams are open for the keys of one node", n)
 			}
 		})
@@ -315,7 +314,6 @@ func TestWatchKeysReportsKeysWithUnreachableOwner(t *testing.T) {
 	})
 }
 
-// The client merges small streams, but not when the node might reject the merged stream.
 func TestExistingWatchesContinueWhenNodeReachesItsWatchLimit(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
@@ -332,24 +330,14 @@ func TestExistingWatchesContinueWhenNodeReachesItsWatchLimit(t *testing.T) {
 			f.Push()
 			time.Sleep(50 * time.Millisecond)
 		}
-		mixed := false
 		f.change(func() {
-			f.nodes["b:1"].refuse = func(asked []string) error {
-				if slices.Contains(asked, keys[4].Text()) {
-					mixed = mixed || len(asked) > 1
-					return status.Refusef(seqpb.Code_CODE_BUSY, "full")
-				}
-				return nil
-			}
+			f.nodes["b:1"].fail = failing(keys[4].Text(), seqpb.Code_CODE_BUSY)
 			f.assign(4, "b:1")
 		})
 		f.Push()
 		time.Sleep(time.Minute)
-		f.change(func() {
-			if mixed {
-				t.Error("keys that were watched ask together with one that the node refuses")
-			}
-		})
+		f.change(func() { f.Counters[keys[0].String()] = 3 })
+		w.want(keys[0], 3)
 		if _, why := w.refused(); len(why) != 1 || why[keys[4]] == nil {
 			t.Errorf("unwatched: %v", why)
 		}

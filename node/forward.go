@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap/exp/zapslog"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/innode"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -64,7 +64,7 @@ func (f *forward) client(ctx context.Context) (*client.Client, error) {
 	if f.as.TLS != nil {
 		opts = append(opts, client.WithTLS(f.as.TLS))
 	}
-	c, err := client.Dial(innode.Mark(ctx), f.servers, opts...)
+	c, err := client.Dial(frames.WithWiring(ctx, frames.Wiring{InNode: true}), f.servers, opts...)
 	if err != nil {
 		return nil, err
 	}

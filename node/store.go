@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"math"
 	"net"
 	"sync/atomic"
 
@@ -130,10 +129,6 @@ func (i *storeIdentity) ClusterID() string {
 // NodeName returns a placeholder that is not a valid node name. A store may share its real name
 // with an AllocSvr, and callers must not confuse the two.
 func (*storeIdentity) NodeName() string { return "a StoreSvr" }
-
-// SetVersion returns the maximum value, so that a store is never considered to have an outdated
-// route table. Only nodes that issue numbers need a current one.
-func (*storeIdentity) SetVersion() uint64 { return math.MaxUint64 }
 
 // Stop transfers leadership, stops the store and closes the ports.
 func (s *Store) Stop(ctx context.Context) error {

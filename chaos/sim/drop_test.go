@@ -353,11 +353,6 @@ func TestDropWaitsForReservedNumbers(t *testing.T) {
 	}
 }
 
-// advancer is the optional method of a client.Conn.
-type advancer interface {
-	Advance(context.Context, *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error)
-}
-
 // A node that has not heard of a drop admits calls, which the stores then refuse like those for a migrating key.
 func TestCallsThatWaitAtANodeLearnOfADrop(t *testing.T) {
 	t.Parallel()
@@ -369,7 +364,7 @@ func TestCallsThatWaitAtANodeLearnOfADrop(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		transport := network.Transport{Net: p.net, From: p.net.Start(gatewayHost)}
-		conn, err := transport.ForCluster(func() string { return clusterID }).Dial(rpcAddr(p.ownerOf(0)))
+		conn, err := transport.Dial(rpcAddr(p.ownerOf(0)), ownClusterID)
 		p.must(err == nil, "%v", err)
 		owner, names := network.SeqConn(p.net.Dial(p.from, rpcAddr(p.ownerOf(0)))), []string{"a"}
 
@@ -393,7 +388,7 @@ func TestCallsThatWaitAtANodeLearnOfADrop(t *testing.T) {
 			},
 			"advance": func() (reply, error) {
 				q := &seqpb.AdvanceRequest{Space: doomed.Name, Names: names, To: []uint64{5}, TimeoutMs: 1500}
-				return conn.(advancer).Advance(ctx, q)
+				return conn.Advance(ctx, q)
 			},
 		} {
 			calls.Go(func() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"sync"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/load"
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -272,11 +274,12 @@ func (c *Cluster) dial(host string, no uint64, more ...client.Option) (*client.C
 	ctx, cancel := context.WithTimeout(context.Background(), c.opt.Patience)
 	defer cancel()
 	for {
-		options := []client.Option{
-			client.WithTransport(network.Transport{Net: c.net, From: c.net.Start(host), LostIsNotSent: c.opt.Bugs.LostIsNotSent, AnyCluster: c.opt.Bugs.AnyCluster}),
-			client.WithCluster(clusterName), client.WithSeed(c.opt.Seed*100 + no),
-		}
-		cl, err := client.Dial(ctx, servers, append(options, more...)...)
+		bugs := c.opt.Bugs
+		wired := frames.WithWiring(ctx, frames.Wiring{
+			Transport: network.Transport{Net: c.net, From: c.net.Start(host), LostIsNotSent: bugs.LostIsNotSent, AnyCluster: bugs.AnyCluster},
+			Rand:      rand.NewPCG(c.opt.Seed*100+no, 0),
+		})
+		cl, err := client.Dial(wired, servers, append([]client.Option{client.WithCluster(clusterName)}, more...)...)
 		if err == nil || ctx.Err() != nil {
 			return cl, err
 		}

@@ -2,12 +2,14 @@ package sim
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -19,7 +21,7 @@ const (
 )
 
 // aheadOfOwner calls f with a client that knows newSpace, while the only node that it can reach does not.
-func aheadOfOwner(t *testing.T, f func(ctx context.Context, cl *client.Client, owner client.Conn)) {
+func aheadOfOwner(t *testing.T, f func(ctx context.Context, cl *client.Client, owner frames.Conn)) {
 	t.Helper()
 	scenario := trap{tune: oneSection, play: func(p *play) {
 		owner := p.ownerOf(0)
@@ -39,10 +41,11 @@ func aheadOfOwner(t *testing.T, f func(ctx context.Context, cl *client.Client, o
 		ctx, cancel := context.WithTimeout(p.t.Context(), 5*time.Second)
 		defer cancel()
 		transport := network.Transport{Net: p.net, From: p.net.Start(gatewayHost)}
-		cl, err := client.Dial(ctx, []string{rpcAddr(other)}, client.WithTransport(transport), client.WithSeed(p.opt.Seed))
+		wiring := frames.Wiring{Transport: transport, Rand: rand.NewPCG(p.opt.Seed, 0)}
+		cl, err := client.Dial(frames.WithWiring(ctx, wiring), []string{rpcAddr(other)})
 		p.must(err == nil, "%v", err)
 		defer cl.Close()
-		conn, err := transport.ForCluster(func() string { return clusterID }).Dial(rpcAddr(owner))
+		conn, err := transport.Dial(rpcAddr(owner), ownClusterID)
 		p.must(err == nil, "%v", err)
 		p.crashAlloc(other, false)
 		defer time.AfterFunc(newSpaceDelay, heard.set).Stop()
@@ -79,7 +82,7 @@ func TestSDKWaitsForANodeThatHasNotHeardOfANewSpace(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			aheadOfOwner(t, func(ctx context.Context, cl *client.Client, _ client.Conn) {
+			aheadOfOwner(t, func(ctx context.Context, cl *client.Client, _ frames.Conn) {
 				start := time.Now()
 				got, err := call(ctx, cl)
 				if took := time.Since(start); err != nil || took < newSpaceDelay {
@@ -92,7 +95,7 @@ func TestSDKWaitsForANodeThatHasNotHeardOfANewSpace(t *testing.T) {
 
 func TestWatchOfAnUnknownSpaceIsRetryableOnlyIfTheCallerHasANewerMap(t *testing.T) {
 	t.Parallel()
-	aheadOfOwner(t, func(ctx context.Context, cl *client.Client, owner client.Conn) {
+	aheadOfOwner(t, func(ctx context.Context, cl *client.Client, owner frames.Conn) {
 		newer := cl.Routes().Map.Version
 		for version, want := range map[uint64]seqpb.Code{
 			0:         seqpb.Code_CODE_INVALID_ARGUMENT,

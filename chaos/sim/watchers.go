@@ -22,6 +22,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/chaos/sim/random"
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -197,6 +198,9 @@ func (g *gateway) missing() (missing []string, pushed int) {
 	return missing, g.pushed
 }
 
+// ownClusterID is the ID that the simulator's own connections expect.
+func ownClusterID() string { return clusterID }
+
 // readPlainStreams watches the workload's keys of one space on one node after another, until ctx ends.
 func (c *Cluster) readPlainStreams(ctx context.Context) {
 	from, nodes, all := c.net.Start(streamsHost), c.allocIDs(), c.keys()
@@ -204,14 +208,14 @@ func (c *Cluster) readPlainStreams(ctx context.Context) {
 	for notify.Pause(ctx, changeEvery) {
 		space := load.Key(all[r.Below(len(all))]).Space()
 		keys := slices.DeleteFunc(slices.Clone(all), func(key string) bool { return load.Key(key).Space() != space })
-		conn, err := network.Transport{Net: c.net, From: from}.ForCluster(func() string { return clusterID }).Dial(rpcAddr(nodes[r.Below(len(nodes))]))
+		conn, err := network.Transport{Net: c.net, From: from}.Dial(rpcAddr(nodes[r.Below(len(nodes))]), ownClusterID)
 		if err == nil {
 			c.readPlainStream(ctx, conn, space, keys)
 		}
 	}
 }
 
-func (c *Cluster) readPlainStream(ctx context.Context, conn client.Conn, space string, keys []string) {
+func (c *Cluster) readPlainStream(ctx context.Context, conn frames.Conn, space string, keys []string) {
 	ctx, cancel := context.WithTimeout(ctx, streamLife)
 	defer cancel()
 	q := &seqpb.WatchKeysRequest{Space: space}

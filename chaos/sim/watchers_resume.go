@@ -34,7 +34,7 @@ type bookmark struct {
 // returningWatcher has one key of the exact space, which only it changes.
 type returningWatcher struct {
 	*gateway
-	transport client.Transport
+	transport network.Transport
 	key       client.Key
 	id        terms.Key
 	bookmark
@@ -45,9 +45,8 @@ type returningWatcher struct {
 }
 
 func (g *gateway) leaveAndReturn(ctx context.Context, cl *client.Client, name string) {
-	transport := network.Transport{Net: g.c.net, From: g.c.net.Start(streamsHost + "-" + name)}
 	w := &returningWatcher{gateway: g, key: client.Name(exactSpace.Name, name)}
-	w.transport = transport.ForCluster(func() string { return clusterID })
+	w.transport = network.Transport{Net: g.c.net, From: g.c.net.Start(streamsHost + "-" + name)}
 	w.id, _ = exactSpace.Parse(name) // The name is valid.
 	r := random.New(g.c.opt.Seed, random.Hash(name), 0)
 	for notify.Pause(ctx, changeEvery) {
@@ -150,7 +149,7 @@ func (w *returningWatcher) read(
 	defer cancel()
 	silent := time.AfterFunc(silenceMax, cancel)
 	defer silent.Stop()
-	conn, err := w.transport.Dial(addr)
+	conn, err := w.transport.Dial(addr, ownClusterID)
 	if err != nil {
 		return
 	}

@@ -22,6 +22,7 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/fake"
@@ -44,7 +45,8 @@ type Cluster struct {
 	wg     sync.WaitGroup
 }
 
-// Start returns an in-memory cluster. Its addresses work only with its own Client and Transport.
+// Start returns an in-memory cluster. Its addresses work only with its own Client method. Code that calls
+// client.Dial itself needs Listen.
 func Start(t testing.TB, nodes int) *Cluster {
 	t.Helper()
 	return start(t, nodes, nil)
@@ -126,17 +128,13 @@ func (c *Cluster) Addrs() (addrs []string) {
 // Client returns a client of the cluster, which is closed when the test ends.
 func (c *Cluster) Client(t testing.TB, opts ...client.Option) *client.Client {
 	t.Helper()
-	cl, err := client.Dial(t.Context(), c.Addrs(), append([]client.Option{client.WithTransport(c.Transport())}, opts...)...)
+	cl, err := client.Dial(frames.WithWiring(t.Context(), frames.Wiring{Transport: memory{c}}), c.Addrs(), opts...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cl.Close() })
 	return cl
 }
-
-// Transport returns a transport for code that calls client.Dial itself, with client.WithTransport
-// and Addrs. A cluster created by Listen does not need it.
-func (c *Cluster) Transport() client.Transport { return memory{c} }
 
 // Move reassigns a key, and the other keys of its section (shard), to the node with the given
 // zero-based index. Clients switch to the new node without errors.

@@ -8,10 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/testkit/fake"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // port is the server side of one fake node.
@@ -69,32 +67,14 @@ func (p *port) closeLocked() {
 
 type memory struct{ c *Cluster }
 
-func (m memory) Dial(addr string) (client.Conn, error) {
+func (m memory) Dial(addr string, _ func() string) (frames.Conn, error) {
 	i := slices.Index(m.c.Addrs(), addr)
 	if i < 0 {
 		return nil, fmt.Errorf("%s is not a node of this cluster", addr)
 	}
-	return conn{frames.DialBy(func() (net.Conn, error) {
+	return frames.DialBy(func() (net.Conn, error) {
 		ours, theirs := net.Pipe()
 		m.c.ports[i].serve(theirs)
 		return ours, nil
-	})}, nil
-}
-
-type conn struct{ *frames.Client }
-
-func (c conn) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) client.Started {
-	return c.Client.StartAlloc(deadline, q, told)
-}
-
-func (c conn) StartCurrent(deadline time.Time, q *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) client.Started {
-	return c.Client.StartCurrent(deadline, q, told)
-}
-
-func (c conn) WatchRoutes(ctx context.Context, q *seqpb.RoutesRequest) (client.RouteStream, error) {
-	return c.Client.WatchRoutes(ctx, q), nil
-}
-
-func (c conn) WatchKeys(ctx context.Context, q *seqpb.WatchKeysRequest) (client.KeyStream, error) {
-	return c.Client.WatchKeys(ctx, q), nil
+	}).AsConn(), nil
 }

@@ -80,9 +80,8 @@ func serveScript(t *testing.T, s *script) *script {
 }
 
 // These methods implement frames.Identity.
-func (s *script) ClusterID() string  { return s.clusterID }
-func (s *script) NodeName() string   { return "" }
-func (s *script) SetVersion() uint64 { return 0 }
+func (s *script) ClusterID() string { return s.clusterID }
+func (s *script) NodeName() string  { return "" }
 
 func (s *script) asked() []any {
 	s.mu.Lock()

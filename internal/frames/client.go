@@ -117,9 +117,8 @@ func (c *Client) connect(d *pendingDial) {
 	if err == nil {
 		err = greet(nc, c.allowance)
 	}
-	var expect expectation
-	if err == nil {
-		expect, err = c.negotiate(nc)
+	if err == nil && c.cluster != nil {
+		err = c.requireClusterCheck(nc)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,7 +131,7 @@ func (c *Client) connect(d *pendingDial) {
 		d.err = err
 		return
 	}
-	d.conn = startConn(nc, u, c.token, expect, &c.wg)
+	d.conn = startConn(nc, u, c.token, c.cluster, &c.wg)
 	c.conn = d.conn
 	if u != nil {
 		nc = u.Conn

@@ -19,7 +19,7 @@ import (
 // only the frame kinds of that version, or the server closes the connection.
 const revision = revisionCluster
 
-// revisionCluster is the first protocol version with the Cluster frame. Older servers report 0.
+// revisionCluster is the first protocol version with the Cluster frame.
 const revisionCluster = 1
 
 // Identity identifies a server, so that it can reject clients of other clusters.
@@ -28,57 +28,29 @@ type Identity interface {
 	ClusterID() string
 	// NodeName returns the name that the server reports to clients that call Identify.
 	NodeName() string
-	// SetVersion is the version of the routes of the server's own Set.
-	SetVersion() uint64
-}
-
-// suspicionLasts is how long the server rejects route requests from an older client that seems to
-// belong to another cluster. It exceeds the default lease, so that the other cluster has time to
-// stop routing clients to this address.
-const suspicionLasts = 4 * time.Second
-
-// provenance records which cluster a connection's client appears to belong to. Only the
-// connection's reading goroutine uses it.
-type provenance struct {
-	expected     string
-	plausible    bool
-	suspectSince time.Time
 }
 
 var (
-	errUnidentified  = status.Refusef(seqpb.Code_CODE_NOT_READY, "this node has not learned its cluster ID from the stores yet")
-	errForeignRoutes = status.Refusef(seqpb.Code_CODE_NOT_OWNER, "the caller's routes are newer than this node's, so they may belong to another cluster")
+	errUnidentified = status.Refusef(seqpb.Code_CODE_NOT_READY, "this node has not learned its cluster ID from the stores yet")
+	errNoClusterID  = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT,
+		"the client follows routes but names no cluster ID, so it could get another cluster's numbers: upgrade its SDK, or send a Cluster frame first")
+	errNoClusterCheck = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the node is too old to check the cluster ID: upgrade the cluster")
 )
 
-// checkCluster rejects requests that are meant for another cluster. Older clients send no cluster
-// ID. Such a client is presumed to belong to another cluster if it connects with a newer route
-// table than the server has.
+// checkCluster rejects requests that are meant for another cluster. A client that names no cluster is served
+// only if it sends no route version: routes could have led it to an address that another cluster has reused.
 func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
-	p := &c.provenance
-	switch {
-	case c.Identity == nil, p.expected == "" && p.plausible:
-		return nil
-	case kind == GetRoutes || kind == WatchRoutes:
-		if p.expected == "" && !p.suspectSince.IsZero() && time.Since(p.suspectSince) < suspicionLasts {
-			return errForeignRoutes // the client would otherwise adopt this cluster's routes
-		}
-		p.plausible = true
+	if c.Identity == nil || kind == GetRoutes || kind == WatchRoutes {
 		return nil
 	}
 	own := c.Identity.ClusterID()
 	switch {
 	case own == "":
 		return errUnidentified
-	case p.expected != "":
-		return status.CheckCluster(own, p.expected)
-	case setVersion > c.Identity.SetVersion():
-		if p.suspectSince.IsZero() {
-			p.suspectSince = time.Now()
-		}
-		return errForeignRoutes
+	case c.expectedCluster == "" && setVersion != 0:
+		return errNoClusterID
 	}
-	p.plausible = setVersion != 0
-	return nil
+	return status.CheckCluster(own, c.expectedCluster)
 }
 
 // ExpectCluster makes calls fail unless the node belongs to the expected cluster. Route requests
@@ -86,55 +58,29 @@ func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
 // ExpectCluster must precede the first call.
 func (c *Client) ExpectCluster(id func() string) { c.cluster = id }
 
-// expectation is one connection's state for checking the cluster ID. conn.mu guards it.
-type expectation struct {
-	id           func() string
-	serverChecks bool
-	sent         string
-	// server is the cluster ID that the server last reported.
-	server string
-}
-
-// negotiate prepares a new connection for cluster ID checks, and closes it on failure. Older
-// servers do not check the ID, so the client fetches their ID and checks it itself.
-func (c *Client) negotiate(nc net.Conn) (e expectation, err error) {
-	if e.id = c.cluster; e.id == nil {
-		return e, nil
-	}
-	defer func() {
-		if err == nil {
-			err = nc.SetDeadline(time.Time{})
-		}
-		if err != nil {
-			nc.Close()
-		}
-	}()
+// requireClusterCheck closes a new connection unless its server knows the Cluster frame.
+func (c *Client) requireClusterCheck(nc net.Conn) error {
 	h, _, err := exchange(nc, c.allowance, Append(nil, Ping, 0))
+	switch {
+	case err != nil:
+	case h.Kind != Pong:
+		err = &MalformedError{Reason: "the answer to a Ping is not a Pong"}
+	case h.Arg < revisionCluster:
+		err = errNoClusterCheck
+	default:
+		err = nc.SetDeadline(time.Time{})
+	}
 	if err != nil {
-		return e, err
+		nc.Close()
 	}
-	if e.serverChecks = h.Kind == Pong && h.Arg >= revisionCluster; e.serverChecks {
-		return e, nil
-	}
-	var out []byte
-	if c.token != nil {
-		out = appendText(out, Login, c.token())
-	}
-	h, body, err := exchange(nc, c.allowance, Append(out, GetRoutes, 0))
-	if err != nil {
-		return e, err
-	}
-	var routes seqpb.RouteTable
-	err = (&Call{reply: &routes}).outcome(h, body)
-	e.server = routes.ClusterId
-	return e, err
+	return err
 }
 
 // pingIdentify is the Ping argument that requests the server's cluster ID and node name.
 const pingIdentify = 1
 
 // Identify asks the server of a new connection for its cluster ID and node name. It needs
-// no login. Both are empty for a server at revision 0.
+// no login.
 func Identify(c net.Conn) (clusterID, node string, err error) {
 	if err := greet(c, nil); err != nil {
 		return "", "", err
@@ -178,29 +124,13 @@ func exchange(c net.Conn, allowance *tcp.Allowance, out []byte) (h Head, body []
 	return h, body, err
 }
 
-// expectClusterLocked sends the expected cluster ID ahead of a request if the ID has changed. If
-// the server is too old to verify the ID, the client verifies it here instead.
-func (f *conn) expectClusterLocked(kind Kind) error {
-	e := &f.expect
-	if e.id == nil {
-		return nil
+// sendClusterLocked sends the expected cluster ID ahead of a request if the ID has changed.
+func (f *conn) sendClusterLocked() {
+	if f.cluster == nil {
+		return
 	}
-	switch id := e.id(); {
-	case e.serverChecks && id != e.sent:
-		f.out, e.sent = appendText(f.out, Cluster, id), id
-	case !e.serverChecks && kind != GetRoutes && kind != WatchRoutes:
-		return status.CheckCluster(e.server, id)
-	}
-	return nil
-}
-
-// noteCluster records the server's cluster ID from a route table reply. A restore changes the ID,
-// so the value from the handshake can become outdated.
-func (f *conn) noteCluster(reply message) {
-	if routes, ok := reply.(*seqpb.RouteTable); ok && routes.ClusterId != "" {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.expect.server = routes.ClusterId
+	if id := f.cluster(); id != f.sentCluster {
+		f.out, f.sentCluster = appendText(f.out, Cluster, id), id
 	}
 }
 

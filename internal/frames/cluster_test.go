@@ -4,12 +4,12 @@ import (
 	"context"
 	"io"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -18,9 +18,8 @@ type identifiedSeq struct {
 	allocs atomic.Int32
 }
 
-func (*identifiedSeq) ClusterID() string  { return "ours" }
-func (*identifiedSeq) NodeName() string   { return "a1" }
-func (*identifiedSeq) SetVersion() uint64 { return 5 }
+func (*identifiedSeq) ClusterID() string { return "ours" }
+func (*identifiedSeq) NodeName() string  { return "a1" }
 
 func (s *identifiedSeq) Alloc(context.Context, *seqpb.AllocRequest) (*seqpb.AllocReply, error) {
 	s.allocs.Add(1)
@@ -66,49 +65,47 @@ func allocWithRoutes(t *testing.T, c *Client, setVersion uint64) error {
 }
 
 func TestCallsRunOnlyInTheExpectedCluster(t *testing.T) {
-	for name, oldServer := range map[string]bool{"the server checks": false, "the client checks an old server": true} {
-		t.Run(name, func(t *testing.T) {
-			seq := &identifiedSeq{}
-			c := dialIdentified(t, seq, oldServer)
-			var expected atomic.Value
-			c.ExpectCluster(func() string { return expected.Load().(string) })
-			for _, id := range []string{"theirs", "ours", "theirs"} {
-				expected.Store(id)
-				err := allocWithRoutes(t, c, 9)
-				if id == "ours" && err != nil || id != "ours" && status.CodeOf(err) != seqpb.Code_CODE_UNAVAILABLE {
-					t.Errorf("expecting %s: %v", id, err)
-				}
-				if _, err := c.GetRoutes(t.Context(), &seqpb.RoutesRequest{}); err != nil {
-					t.Errorf("routes, expecting %s: %v", id, err)
-				}
-			}
-			if n := seq.allocs.Load(); n != 1 {
-				t.Errorf("%d allocations ran, want 1", n)
-			}
-		})
+	seq := &identifiedSeq{}
+	c := dialIdentified(t, seq, false)
+	var expected atomic.Value
+	c.ExpectCluster(func() string { return expected.Load().(string) })
+	for _, id := range []string{"theirs", "ours", "theirs"} {
+		expected.Store(id)
+		err := allocWithRoutes(t, c, 9)
+		if id == "ours" && err != nil || id != "ours" && status.CodeOf(err) != seqpb.Code_CODE_UNAVAILABLE {
+			t.Errorf("expecting %s: %v", id, err)
+		}
+		if _, err := c.GetRoutes(t.Context(), &seqpb.RoutesRequest{}); err != nil {
+			t.Errorf("routes, expecting %s: %v", id, err)
+		}
+	}
+	if n := seq.allocs.Load(); n != 1 {
+		t.Errorf("%d allocations ran, want 1", n)
 	}
 }
 
-func TestOldClientUsingAnotherClustersRouteTableIsRejected(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
-		seq := &identifiedSeq{}
-		c := dialIdentified(t, seq, false)
-		if err := allocWithRoutes(t, c, 9); status.CodeOf(err) != seqpb.Code_CODE_NOT_OWNER || seq.allocs.Load() != 0 {
-			t.Errorf("allocation: %v", err)
-		}
-		if _, err := c.GetRoutes(t.Context(), &seqpb.RoutesRequest{}); err == nil {
-			t.Error("it got routes that it would take for a restored cluster's")
-		}
-		time.Sleep(suspicionLasts)
-		if _, err := c.GetRoutes(t.Context(), &seqpb.RoutesRequest{}); err != nil {
-			t.Errorf("it cannot follow a restore: %v", err)
-		}
+func wantToldToUpgrade(t *testing.T, seq *identifiedSeq, err error) {
+	t.Helper()
+	if status.CodeOf(err) != seqpb.Code_CODE_INVALID_ARGUMENT || !strings.Contains(err.Error(), "upgrade") || seq.allocs.Load() != 0 {
+		t.Errorf("got %v after %d allocations", err, seq.allocs.Load())
+	}
+}
 
-		c = dialIdentified(t, seq, false)
-		for _, version := range []uint64{5, 9} {
-			if err := allocWithRoutes(t, c, version); err != nil {
-				t.Errorf("one of our own clients, with routes of version %d: %v", version, err)
-			}
-		}
-	})
+func TestServerThatCannotCheckTheClusterIsRefused(t *testing.T) {
+	seq := &identifiedSeq{}
+	c := dialIdentified(t, seq, true)
+	c.ExpectCluster(seq.ClusterID)
+	wantToldToUpgrade(t, seq, allocWithRoutes(t, c, 9))
+}
+
+func TestClientThatFollowsRoutesMustNameItsCluster(t *testing.T) {
+	seq := &identifiedSeq{}
+	c := dialIdentified(t, seq, false)
+	if _, err := c.GetRoutes(t.Context(), &seqpb.RoutesRequest{}); err != nil {
+		t.Errorf("routes: %v", err)
+	}
+	wantToldToUpgrade(t, seq, allocWithRoutes(t, c, 1))
+	if err := allocWithRoutes(t, c, 0); err != nil {
+		t.Errorf("without routes: %v", err)
+	}
 }

@@ -53,7 +53,9 @@ type conn struct {
 	// f.sentToken is the token last sent to the server.
 	token     func() string
 	sentToken string
-	expect    expectation
+	// cluster and sentCluster are the same for the expected cluster ID.
+	cluster     func() string
+	sentCluster string
 	// out holds the unwritten frames. writing is set while a goroutine is writing them.
 	out     []byte
 	writing bool
@@ -70,8 +72,8 @@ type conn struct {
 	pinged  bool
 }
 
-func startConn(c net.Conn, u *tlsBaseConn, token func() string, expect expectation, wg *sync.WaitGroup) *conn {
-	f := &conn{c: c, belowTLS: u, wg: wg, waiters: make(map[uint64]*Call), token: token, expect: expect}
+func startConn(c net.Conn, u *tlsBaseConn, token, cluster func() string, wg *sync.WaitGroup) *conn {
+	f := &conn{c: c, belowTLS: u, wg: wg, waiters: make(map[uint64]*Call), token: token, cluster: cluster}
 	if u == nil {
 		f.now.init(c)
 	} else {
@@ -130,9 +132,7 @@ func (f *conn) sendLocked(k *Call, left time.Duration) error {
 	if left > 0 {
 		arg = uint32(min(max(left.Milliseconds(), 1), math.MaxUint32))
 	}
-	if err := f.expectClusterLocked(k.kind); err != nil {
-		return err
-	}
+	f.sendClusterLocked()
 	f.sendTokenLocked()
 	at := len(f.out)
 	out, err := appendMessage(Begin(f.out, k.kind, arg, f.number+1), k.request)
@@ -371,9 +371,7 @@ func (f *conn) readFrom(r *Reader) error {
 					f.abandon(k, err)
 				}
 			case k != nil:
-				err := k.outcome(h, body)
-				f.noteCluster(k.reply)
-				k.done(err)
+				k.done(k.outcome(h, body))
 			}
 		case Pong:
 		case End:

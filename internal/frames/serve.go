@@ -114,9 +114,10 @@ type ServerConn struct {
 	reader     Reader
 	// login is the client's current login. Only the reading goroutine may use it. After an invalid
 	// token, each request fails with the login error.
-	login      *access.Login
-	provenance provenance
-	timed      bool // set while a read deadline is active; used only by the reading goroutine
+	login *access.Login
+	// expectedCluster is the ID in the last Cluster frame. Only the reading goroutine uses it.
+	expectedCluster string
+	timed           bool // set while a read deadline is active; used only by the reading goroutine
 	// waiting is a semaphore for blocked calls. While it is full, the server reads no requests.
 	waiting chan struct{}
 	wg      sync.WaitGroup
@@ -301,7 +302,7 @@ func (c *ServerConn) read() {
 			c.login = c.login.WithToken(string(body))
 			c.reader.Done()
 		case Cluster:
-			c.provenance.expected = string(body)
+			c.expectedCluster = string(body)
 			c.reader.Done()
 		case Gaps, GetRoutes, WatchRoutes, WatchKeys, Advance:
 			c.other(h, body)

@@ -78,11 +78,8 @@ func TestNodeOfAnotherClusterAtReusedAddressServesNoRequests(t *testing.T) {
 		old, err := frames.Dial(lost.rpcAddr, nil)
 		must(t, err)
 		defer old.Close()
-		// Such an SDK is refused only if its routes are newer than the node's. Both clusters are new, so
-		// the order of their versions depends on how their nodes happened to start.
-		newer := max(routes.Sets[0].Version, dial(t, foreign).Routes().Sets[0].Version+1)
-		q := &seqpb.AllocRequest{Uids: []uint64{uid}, MapVersion: routes.Map.Version, SetVersion: newer}
-		if _, err := allocOverFrames(within(t, waitTimeout), old, q); status.CodeOf(err) != seqpb.Code_CODE_NOT_OWNER {
+		q := &seqpb.AllocRequest{Uids: []uint64{uid}, MapVersion: routes.Map.Version, SetVersion: routes.Sets[0].Version}
+		if _, err := allocOverFrames(within(t, waitTimeout), old, q); status.CodeOf(err) != seqpb.Code_CODE_INVALID_ARGUMENT {
 			t.Errorf("allocation: %v", err)
 		}
 	})

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -18,21 +18,13 @@ type Transport struct {
 	// AnyCluster enables a deliberate bug: calls omit the ID of the cluster that they are meant
 	// for.
 	AnyCluster bool
-	// cluster returns the expected cluster ID. It is a pointer so that Transport stays comparable.
-	cluster *func() string
 }
 
-// ForCluster returns a transport whose calls carry the expected cluster ID.
-func (t Transport) ForCluster(id func() string) client.Transport {
-	if !t.AnyCluster {
-		t.cluster = &id
-	}
-	return t
-}
-
-func (t Transport) Dial(addr string) (client.Conn, error) {
+func (t Transport) Dial(addr string, cluster func() string) (frames.Conn, error) {
 	c := t.Net.Dial(t.From, addr)
-	c.cluster = t.cluster
+	if !t.AnyCluster {
+		c.cluster = &cluster
+	}
 	return clientConn{SeqConn(c), t.LostIsNotSent}, nil
 }
 
@@ -50,15 +42,15 @@ func (c clientConn) notSent(err error) error {
 	return err
 }
 
-func (c clientConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) client.Started {
+func (c clientConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) frames.Started {
 	return startCall(c, deadline, req, c.Alloc, told)
 }
 
-func (c clientConn) StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) client.Started {
+func (c clientConn) StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) frames.Started {
 	return startCall(c, deadline, req, c.Current, told)
 }
 
-func startCall[Q, R any](c clientConn, deadline time.Time, req Q, call func(context.Context, Q) (R, error), told func(R, error)) client.Started {
+func startCall[Q, R any](c clientConn, deadline time.Time, req Q, call func(context.Context, Q) (R, error), told func(R, error)) frames.Started {
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	begin := func() {
 		defer cancel()
@@ -93,7 +85,7 @@ func (c clientConn) GetRoutes(ctx context.Context, req *seqpb.RoutesRequest) (*s
 	return rep, c.notSent(err)
 }
 
-func (c clientConn) WatchRoutes(ctx context.Context, req *seqpb.RoutesRequest) (client.RouteStream, error) {
+func (c clientConn) WatchRoutes(ctx context.Context, req *seqpb.RoutesRequest) (frames.RouteStream, error) {
 	s, err := c.watch(ctx, req)
 	if err != nil {
 		return nil, c.notSent(err)
@@ -101,7 +93,7 @@ func (c clientConn) WatchRoutes(ctx context.Context, req *seqpb.RoutesRequest) (
 	return s, nil
 }
 
-func (c clientConn) WatchKeys(ctx context.Context, req *seqpb.WatchKeysRequest) (client.KeyStream, error) {
+func (c clientConn) WatchKeys(ctx context.Context, req *seqpb.WatchKeysRequest) (frames.KeyStream, error) {
 	s, err := c.watchKeys(ctx, req)
 	if err != nil {
 		return nil, c.notSent(err)

@@ -49,7 +49,7 @@ type Cluster struct {
 	Quiet bool
 	// Forgetful, if true, makes a node deduplicate only the request IDs that it has served itself.
 	Forgetful bool
-	// SeparateGaps makes Current count no gaps, as in release 0.7.0.
+	// SeparateGaps makes Current count no gaps, as during an election.
 	SeparateGaps bool
 	// Fails is an optional hook that injects failures. Its result replaces f, the node's own
 	// failure for the key (nil for success). With CODE_UNKNOWN_RESULT, the number is still

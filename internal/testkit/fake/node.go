@@ -235,29 +235,75 @@ func (n *Node) WatchRoutes(_ *seqpb.RoutesRequest, stream seqpb.Seq_WatchRoutesS
 
 const keepaliveInterval = time.Second
 
+// watch is the state of one stream of keys.
+type watch struct {
+	keys []key
+	// told has the last value sent for each key that is still watched, or -1 before the first.
+	told map[int]int64
+	// edits counts the applied requests of an editable stream.
+	edits uint64
+}
+
+func (w *watch) apply(c *Cluster, space string, q *seqpb.WatchKeysRequest) error {
+	keys, err := c.keysOf(space, q.Uids, q.Names)
+	for _, k := range keys {
+		w.told[len(w.keys)] = -1
+		w.keys = append(w.keys, k)
+	}
+	for _, i := range q.Remove {
+		delete(w.told, int(i))
+	}
+	return err
+}
+
+// editsOf returns the later requests of a stream, or nil if its keys are fixed.
+func editsOf(q *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysServer) <-chan *seqpb.WatchKeysRequest {
+	in, ok := stream.(interface {
+		Recv() (*seqpb.WatchKeysRequest, error)
+	})
+	if !ok || !q.Editable {
+		return nil
+	}
+	edits := make(chan *seqpb.WatchKeysRequest)
+	go func() {
+		for edit, err := in.Recv(); err == nil; edit, err = in.Recv() {
+			select {
+			case edits <- edit:
+			case <-stream.Context().Done():
+				return
+			}
+		}
+	}()
+	return edits
+}
+
 func (n *Node) WatchKeys(q *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysServer) error {
-	keys, err := n.c.keysOf(q.Space, q.Uids, q.Names)
-	if err != nil {
+	w, edits := &watch{told: map[int]int64{}}, editsOf(q, stream)
+	if err := w.apply(n.c, q.Space, q); err != nil {
 		return err
 	}
-	told := make(map[int]int64, len(keys)) // the last value sent for each key that is still watched
-	for i := range keys {
-		told[i] = -1
+	if edits != nil {
+		w.edits = 1
 	}
 	alive := time.NewTicker(keepaliveInterval)
 	defer alive.Stop()
-	for idle := false; len(told) > 0; {
-		m, changed := n.updates(keys, told)
-		if idle || len(m.Index)+len(m.Failures) > 0 {
+	for owed := edits != nil; edits != nil || len(w.told) > 0; {
+		m, changed := n.updates(w)
+		if owed || len(m.Index)+len(m.Failures) > 0 {
 			if err := stream.Send(m); err != nil {
 				return err
 			}
 		}
-		idle = false
 		select {
 		case <-changed:
+			owed = false
 		case <-alive.C:
-			idle = true
+			owed = true
+		case edit := <-edits:
+			if err := w.apply(n.c, q.Space, edit); err != nil {
+				return err
+			}
+			w.edits, owed = w.edits+1, true
 		case <-stream.Context().Done():
 			return stream.Context().Err()
 		}
@@ -267,22 +313,22 @@ func (n *Node) WatchKeys(q *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysSe
 
 // updates returns the next message for the watched keys, and a channel that is closed on the next
 // change.
-func (n *Node) updates(keys []key, told map[int]int64) (m *seqpb.KeyValues, changed <-chan struct{}) {
+func (n *Node) updates(w *watch) (m *seqpb.KeyValues, changed <-chan struct{}) {
 	c := n.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	m = &seqpb.KeyValues{}
-	for i, k := range keys {
-		was, ok := told[i]
+	m = &seqpb.KeyValues{Edits: w.edits}
+	for i, k := range w.keys {
+		was, ok := w.told[i]
 		if !ok {
 			continue
 		}
 		if f := n.refusesRead(k); f != nil {
 			f.Index = uint32(i)
 			m.Failures = append(m.Failures, f)
-			delete(told, i)
+			delete(w.told, i)
 		} else if last := int64(c.Counters[k.text]); last > was {
-			told[i] = last
+			w.told[i] = last
 			m.Index, m.Current = append(m.Index, uint32(i)), append(m.Current, uint64(last))
 		}
 	}
