@@ -189,7 +189,9 @@ func TestTenThousandNewKeysNeedFewStoreRoundTrips(t *testing.T) {
 		for i := range uint64(10_000) {
 			req.Uids = append(req.Uids, i*3)
 		}
-		before := len(r.store.Executed())
+		const roundTrip = 10 * time.Millisecond
+		a.net.SetDelay(roundTrip / 2)
+		begun := time.Now()
 		rep, err := a.Alloc(context.Background(), req)
 		if err != nil || len(rep.Failures) != 0 {
 			t.Fatalf("%v %v", rep.Failures, err)
@@ -199,8 +201,8 @@ func TestTenThousandNewKeysNeedFewStoreRoundTrips(t *testing.T) {
 				t.Fatalf("key %d got %d", i, f)
 			}
 		}
-		if n := len(r.store.Executed()) - before; n > 4 {
-			t.Errorf("%d batches", n)
+		if took := time.Since(begun); took > 4*roundTrip {
+			t.Errorf("%d round trips", took/roundTrip)
 		}
 	})
 }

@@ -81,22 +81,22 @@ func TestIncrementalRequestAnswersEachKeyWhenItIsReady(t *testing.T) {
 			return rest(note)
 		}
 		ask(2)
+		time.Sleep(delay)
 		ask(3, 1, 2, 3)
 		ask(4)()
 		time.Sleep(time.Second)
 		mu.Lock()
 		defer mu.Unlock()
 		if want := []string{
-			"0s [] [] true 0", "0s [1] [8] true 0", "0s [] [] true 0", "0s [0] [0] false 1",
-			"20ms [0] [1] false 0", "20ms [2] [2] true 0", "40ms [0 3] [1 2] false 0",
+			"0s [] [] true 0", "10ms [1] [8] true 0", "10ms [] [] true 0", "10ms [0] [0] false 1",
+			"20ms [0] [1] false 0", "20ms [2] [2] true 0", "30ms [0 3] [1 2] false 0",
 		}; !slices.Equal(got, want) {
 			t.Errorf("got replies %q, want %q", got, want)
 		}
 	})
 }
 
-// Older SDKs first send a request with a very short timeout, then retry the keys that returned
-// BUSY.
+// A client may send a request with a very short timeout, and then retry the keys that returned BUSY.
 func TestRangeReservationCompletesAfterCallerTimesOut(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
@@ -124,12 +124,12 @@ func TestRequestAllowingPartialResultsReturnsAfterFirstCommit(t *testing.T) {
 		r.store.Assign("a1")
 		settle()
 		a.net.SetDelay(delay)
-		ask := func(q *seqpb.AllocRequest, commits time.Duration, want ...uint64) {
+		ask := func(q *seqpb.AllocRequest, takes time.Duration, want ...uint64) {
 			t.Helper()
 			begun := time.Now()
 			rep, err := a.Alloc(context.Background(), q)
-			if took := time.Since(begun); err != nil || !slices.Equal(rep.First, want) || took != commits*2*delay {
-				t.Fatalf("%v: got %v, %v after %v; want %v after %d commits", q, rep, err, took, want, commits)
+			if took := time.Since(begun); err != nil || !slices.Equal(rep.First, want) || took != takes {
+				t.Fatalf("%v: got %v, %v after %v; want %v after %v", q, rep, err, took, want, takes)
 			}
 			for _, f := range rep.Failures {
 				if f.Code != seqpb.Code_CODE_BUSY || !f.Reserving {
@@ -141,11 +141,11 @@ func TestRequestAllowingPartialResultsReturnsAfterFirstCommit(t *testing.T) {
 		gone, cancel := context.WithCancel(context.Background())
 		cancel()
 		_, _ = a.Alloc(gone, &seqpb.AllocRequest{Uids: []uint64{1}}) // A canceled call starts the reservation but takes no number.
-		synctest.Wait()
-		ask(&seqpb.AllocRequest{Uids: []uint64{2, 1, 2}, Partial: true}, 1, 0, 1, 0)
-		ask(&seqpb.AllocRequest{Uids: []uint64{2, 2}, Partial: true}, 1, 1, 2)
+		time.Sleep(delay)
+		ask(&seqpb.AllocRequest{Uids: []uint64{2, 1, 2}, Partial: true}, delay, 0, 1, 0)
+		ask(&seqpb.AllocRequest{Uids: []uint64{2, 2}, Partial: true}, delay, 1, 2)
 
 		ask(&seqpb.AllocRequest{Uids: []uint64{3, 1}, Partial: true}, 0, 0, 2)
-		ask(&seqpb.AllocRequest{Uids: []uint64{4, 3}}, 2, 1, 1)
+		ask(&seqpb.AllocRequest{Uids: []uint64{4, 3}}, 2*delay, 1, 1)
 	})
 }
