@@ -12,6 +12,7 @@
 //   - An identity (session and incarnation) is used only after Handler.Welcomed has persisted it.
 //   - A broken stream does not lose any section. The Session tries the next store immediately and
 //     resumes. Only the leader can end a session.
+//   - A Set below state.MinVersion gets no heartbeat, so the node gets no lease from it.
 //   - Messages from an abandoned stream are ignored.
 //
 // A Queue collects operations into batches, sends them (sender.go, batch.go) and delivers each

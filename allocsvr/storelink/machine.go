@@ -78,8 +78,8 @@ type (
 // RefusedError is a permanent rejection by a store, such as for a wrong cluster or protocol
 // version.
 type RefusedError struct {
-	// Addr is the address of the rejecting store. It is empty when the stores disagree with each
-	// other about the bootstrap ID.
+	// Addr is the address of the rejecting store. It is empty when this node refuses the stores: they
+	// disagree with each other about the bootstrap ID, or their cluster version is too low.
 	Addr    string
 	Code    seqpb.RefusalCode
 	Message string
@@ -100,6 +100,7 @@ const (
 	opening
 	handshaking // handshake sent, waiting for the reply
 	attached    // handshake completed
+	declining   // handshake completed, but the cluster version is too low
 	finished
 )
 
@@ -108,6 +109,14 @@ const (
 const (
 	backOffMin     = 20 * time.Millisecond
 	backOffRepeats = 16
+)
+
+// A leader of the previous release raises a Set's cluster version only after it has bootstrapped the Set.
+// A version below state.MinVersion is therefore reported only once declinesMax handshakes in a row have
+// shown it. declinePause follows each of them.
+const (
+	declinesMax  = 5
+	declinePause = time.Second
 )
 
 // machine is the session's state machine. It does no I/O and is not safe for concurrent use.
@@ -147,6 +156,9 @@ type machine struct {
 	noTurnUntil, noRedirectUntil time.Duration
 	// gotRefusal is true if a store has answered in this round of attempts.
 	gotRefusal bool
+	// lowVersion is the cluster version of the last declined handshake, and declines counts those in a row.
+	lowVersion uint32
+	declines   int
 
 	bugs       lease.Bugs
 	ttl, every time.Duration
@@ -181,7 +193,7 @@ func newMachine(peer Peer, stores []string, id Identity, bugs lease.Bugs, jitter
 // wake returns the deadline for the next call to the tick method.
 func (m *machine) wake() (at time.Duration, ok bool) {
 	switch m.phase {
-	case backingOff, opening, handshaking:
+	case backingOff, opening, handshaking, declining:
 		return m.until, true
 	case attached:
 		at = m.nextBeat
@@ -216,6 +228,8 @@ func (m *machine) tick(now time.Duration) []action {
 	case (m.phase == opening || m.phase == handshaking) && now >= m.until:
 		m.timeouts++
 		return m.leaveSilentStore(now)
+	case m.phase == declining && now >= m.until:
+		return m.endDecline(now)
 	case m.phase == attached && len(m.unacked) > 0 && now >= m.unacked[0]+m.renewalTimeout():
 		m.neverRenewed = !m.renewed
 		return m.leaveSilentStore(now)
@@ -350,7 +364,7 @@ func (m *machine) down(now time.Duration, gen uint64, d *seqpb.SessionDown) []ac
 	}
 	var out []action
 	if d.Welcome != nil {
-		out = append(out, m.welcome(now, d.Welcome)...)
+		out = append(out, m.welcome(now, d.Welcome, d.ClusterVersion)...)
 	}
 	if m.phase != attached {
 		return out
@@ -386,7 +400,7 @@ func (m *machine) end() []action {
 	return []action{ended{}, disconnect{gen: gen}}
 }
 
-func (m *machine) welcome(now time.Duration, w *seqpb.Welcome) []action {
+func (m *machine) welcome(now time.Duration, w *seqpb.Welcome, version uint32) []action {
 	if m.phase != handshaking || w.Session == 0 || w.Incarnation == 0 || w.Sections == 0 || w.TtlMs == 0 || w.MarginMs >= w.TtlMs {
 		return m.leaveStream(now)
 	}
@@ -403,9 +417,12 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome) []action {
 		}
 		out = append(out, m.lose(reason)...)
 	}
+	if version < state.MinVersion {
+		return append(out, m.decline(now, w, max(1, version))...)
+	}
 	m.id = Identity{ClusterID: w.ClusterId, Founding: w.Founding, Session: terms.SessionID(w.Session), Incarnation: terms.Incarnation(w.Incarnation), Pass: string(w.Pass)}
 	m.phase = attached
-	m.tries, m.rests, m.timeouts = 0, 0, 0
+	m.tries, m.rests, m.timeouts, m.declines = 0, 0, 0, 0
 	m.gotRefusal = false
 	m.directive = 0
 	m.renewed = false
@@ -428,6 +445,35 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome) []action {
 		out = append(out, m.sendLeaving())
 	}
 	return out
+}
+
+// decline answers the handshake of a Set below state.MinVersion. It sends no heartbeat, so the node gets no
+// lease, and it leaves the arena as the previous release can resume it.
+func (m *machine) decline(now time.Duration, w *seqpb.Welcome, version uint32) []action {
+	m.phase, m.until = declining, now+declinePause
+	m.lowVersion = version
+	m.declines++
+	if w.Resumed {
+		// Each handshake postpones the failover of the session's sections, so do not wait for another.
+		return []action{m.refuseVersion()}
+	}
+	// End the new session, or sections that are assigned to it would wait for its lease to expire.
+	return []action{send{gen: m.gen, up: &seqpb.SessionUp{Leaving: &seqpb.Leaving{Reason: "the cluster version is too low"}}}}
+}
+
+// endDecline tries again. A refusal ends the process, so it comes only now that the leader has had time to
+// end the session.
+func (m *machine) endDecline(now time.Duration) (out []action) {
+	if m.declines >= declinesMax {
+		out = append(out, m.refuseVersion())
+	}
+	m.hint, m.tries = m.addr, 0
+	return append(out, m.leaveStream(now)...)
+}
+
+func (m *machine) refuseVersion() action {
+	return refused{err: &RefusedError{Code: seqpb.RefusalCode_REFUSAL_WRONG_VERSION, Message: fmt.Sprintf(
+		"the Set is at cluster version %d, and this release needs %d: stop the whole cluster, and upgrade all nodes", m.lowVersion, state.MinVersion)}}
 }
 
 // heartbeat returns the action that sends the next heartbeat. The caller must read the clock before

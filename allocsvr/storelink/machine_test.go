@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 type harness struct {
@@ -78,7 +79,7 @@ func (p *harness) down(d *seqpb.SessionDown) []action {
 }
 
 func (p *harness) welcome(session uint64, inc uint32) []action {
-	return p.down(&seqpb.SessionDown{Welcome: &seqpb.Welcome{
+	return p.down(&seqpb.SessionDown{ClusterVersion: state.MinVersion, Welcome: &seqpb.Welcome{
 		ClusterId: "id", Founding: "one", Session: session, Incarnation: inc, Sections: 8, TtlMs: 2000, MarginMs: 200, HeartbeatMs: 400,
 	}})
 }
