@@ -20,10 +20,6 @@ import (
 
 // A starting process claims the session in its arena, so that the leader does not expire it; see
 // storesvr/leader/claims.go.
-//
-// A leader of release 0.7.0 or earlier takes a claim for a handshake, and resumes the session. That
-// postpones the expiry too. No heartbeat follows, so the leader treats it like any handshake whose reply
-// was lost, and the arena's incarnation stays good for the real one.
 
 const (
 	// A start may take allowanceMin, and a second more for each allowanceRate bytes that it verifies.
@@ -49,8 +45,6 @@ const (
 	claimRejected
 	// claimStale means that the arena is an old copy.
 	claimStale
-	// claimOverdrawn means that the allowance is spent, and that the leader is too old to enforce it.
-	claimOverdrawn
 )
 
 type claimAnswer struct {
@@ -207,7 +201,8 @@ func (c *claim) ask(ctx context.Context, addr string) (claimAnswer, error) {
 	case reply.GetClaimAgainMs() != 0:
 		return claimAnswer{outcome: claimAccepted, leader: addr, again: time.Duration(reply.ClaimAgainMs) * time.Millisecond}, nil
 	case reply.GetWelcome() != nil:
-		return c.welcomed(stream, addr, reply.Welcome), nil
+		// The leader took the claim for a handshake. Each further claim could register a session.
+		return claimAnswer{outcome: claimRejected, leader: addr, reason: "the leader is too old to know claims"}, nil
 	case code == seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED:
 		return claimAnswer{outcome: claimRejected, leader: addr, reason: reply.Refusal.Message}, nil
 	case code == seqpb.RefusalCode_REFUSAL_OLD_ARENA:
@@ -217,22 +212,4 @@ func (c *claim) ask(ctx context.Context, addr string) (claimAnswer, error) {
 	}
 	// The real handshake meets the same refusal, and reports it.
 	return claimAnswer{}, fmt.Errorf("refused: %s", reply.GetRefusal().GetMessage())
-}
-
-// welcomed interprets the answer of a leader that took the claim for a handshake.
-func (c *claim) welcomed(stream SessionStream, addr string, w *seqpb.Welcome) claimAnswer {
-	if !w.Resumed {
-		// The leader has registered a new session. End it, or its expiry would count as another loss.
-		err := stream.Send(&seqpb.SessionUp{Leaving: &seqpb.Leaving{Reason: "only a claim"}})
-		for reply := new(seqpb.SessionDown); err == nil && reply != nil && reply.Goodbye == nil; {
-			reply, err = stream.Recv()
-		}
-		return claimAnswer{outcome: claimRejected, leader: addr, reason: w.NotResumed}
-	}
-	// Each claim has raised the incarnation, so that counts those of earlier processes too.
-	again := max(time.Duration(w.HeartbeatMs)*time.Millisecond, time.Millisecond)
-	if claims := w.Incarnation - c.hello.ResumeIncarnation; time.Duration(claims) > c.allowance/again {
-		return claimAnswer{outcome: claimOverdrawn, leader: addr, reason: "the node has spent too long restarting"}
-	}
-	return claimAnswer{outcome: claimAccepted, leader: addr, again: again}
 }

@@ -2,6 +2,7 @@ package allocsvr
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -14,10 +15,10 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// storeReads counts a node's reads from the stores, and can make them those of release 0.7.0.
+// storeReads counts a node's reads from the stores, and can make those with gaps fail.
 type storeReads struct {
 	requests, keys, gapsRequests atomic.Int64
-	old, callersWaiting          atomic.Bool
+	failWithGaps, callersWaiting atomic.Bool
 	// beforeReply runs once, when the stores have answered a read.
 	beforeReply atomic.Pointer[func()]
 }
@@ -38,7 +39,9 @@ func (s *storeReads) count(c *Config) {
 func (c countedConn) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
 	c.requests.Add(1)
 	c.keys.Add(int64(len(q.Keys)))
-	q.WithGaps = q.WithGaps && !c.old.Load()
+	if q.WithGaps && c.failWithGaps.Load() {
+		return nil, errors.New("the connection broke")
+	}
 	rep, err := c.StoreConn.Read(ctx, q)
 	if f := c.beforeReply.Swap(nil); f != nil {
 		(*f)()
@@ -113,19 +116,19 @@ func TestDiffCountsAGapThatAKeyPassedDuringItsRead(t *testing.T) {
 	})
 }
 
-func TestDiffAsksOlderStoresForTheGaps(t *testing.T) {
+func TestDiffAsksAgainForGapsThatDidNotComeWithTheValues(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		reads := &storeReads{}
-		reads.old.Store(true)
 		a := bootWithGaps(r, reads)
-		a.wantDiff(r.t, []uint64{1, 2, 3}, []uint64{10, 20, 0}, "[55 50 0] [-1 -1 0]")
-		reads.want(r.t, 2, 3, 0)
-		rep, err := dispatch.New(a.PipelineConfig()).Sync().Diff(r.t.Context(), &seqpb.DiffRequest{Uids: []uint64{1, 2}, Last: []uint64{10, 20}})
+		reads.failWithGaps.Store(true)
+		a.wantDiff(r.t, []uint64{1}, []uint64{10}, "[55] [-1]")
+		reads.want(r.t, 1, 1, 0)
+		rep, err := dispatch.New(a.PipelineConfig()).Sync().Diff(r.t.Context(), &seqpb.DiffRequest{Uids: []uint64{1}, Last: []uint64{10}})
 		testenv.Must(r.t, err)
-		if d := rep.Differences; d[0].InHoles != 40 || d[1].InHoles != 30 {
+		if d := rep.Differences; d[0].InHoles != 40 {
 			r.t.Errorf("got %v", d)
 		}
-		reads.want(r.t, 2, 2, 1)
+		reads.want(r.t, 1, 1, 1)
 	})
 }
 

@@ -100,7 +100,7 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 	}
 	next.issuer = issue.New(issue.Config{
 		Arena: l.arena, Table: next.Table, Window: l.window, Store: l.session, MakeRoom: makeRoom,
-		MaxInFlight: l.cfg.MaxInFlight, MaxWatchedKeys: l.cfg.MaxWatchedKeys, MaxWait: l.cfg.MaxWait,
+		MaxInFlight: l.cfg.MaxInFlight, MaxWait: l.cfg.MaxWait,
 		News: l.changes.Wait, Settled: l.settled.Wait, Stopping: l.dying, Leaving: l.leaving.Load, Jitter: l.cfg.Jitter, Count: &l.issueCounters,
 	})
 	l.serving.Store(next)

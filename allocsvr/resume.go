@@ -7,7 +7,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
-	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 )
 
 // Resumption is the part of a start that grows with the keys. It holds the arena's lock, which proves
@@ -50,44 +49,34 @@ func Resume(cfg Config, otherBytes int64) (*Resumption, error) {
 
 func (r *Resumption) verify() {
 	defer close(r.verified)
-	if r.dropIfDisowned() {
+	if r.dropIfStale() {
 		return
 	}
 	r.previous, r.err = r.arena.Previous()
-	if !r.dropIfDisowned() && r.err != nil && !r.lacksRoom() {
+	if !r.dropIfStale() && r.err != nil {
 		r.claim.end()
 	}
 }
 
-// dropIfDisowned gets rid of the arena if no later process may resume it either.
-func (r *Resumption) dropIfDisowned() bool {
-	switch r.claim.outcome() {
-	case claimStale: // The next leader might not be able to tell.
-		name, err := r.arena.SetAside()
-		r.log.Error(staleArenaMessage, zap.String("file", name), zap.Error(err))
-		r.previous, r.err = arena.Identity{}, errors.Join(errors.New("it is a stale copy"), err)
-	case claimOverdrawn: // The next process would claim the session again.
-		r.previous, r.err = arena.Identity{}, errors.Join(errors.New("this node has spent too long restarting"), r.arena.Discard())
-	default:
+// dropIfStale gets rid of an arena that the leader has found stale, because the next leader might not be
+// able to tell.
+func (r *Resumption) dropIfStale() bool {
+	if r.claim.outcome() != claimStale {
 		return false
 	}
+	name, err := r.arena.SetAside()
+	r.log.Error(staleArenaMessage, zap.String("file", name), zap.Error(err))
+	r.previous, r.err = arena.Identity{}, errors.Join(errors.New("it is a stale copy"), err)
 	return true
 }
 
-// lacksRoom reports whether the arena is intact, but could not be converted from an earlier format.
-func (r *Resumption) lacksRoom() bool { return errors.As(r.err, new(*region.FullError)) }
-
 // await returns the session to resume once the arena is verified. It is zero if the node starts empty.
-func (r *Resumption) await() (arena.Identity, error) {
+func (r *Resumption) await() arena.Identity {
 	<-r.verified
-	if r.lacksRoom() && r.claim.outcome() != claimRejected {
-		return arena.Identity{}, fmt.Errorf("%w; its counters are intact: you can also start the earlier release and stop it gracefully, "+
-			"or remove the file and accept a gap for each of its keys, as happens once the leader has ended its lease", r.err)
-	}
 	if r.err != nil && !errors.Is(r.err, arena.ErrNone) {
 		r.log.Warn("arena of an earlier process is not used; a new session starts empty", zap.Error(r.err))
 	}
-	return r.previous, nil
+	return r.previous
 }
 
 // Close gives up the start, and leaves the arena for the next process. It does nothing if the receiver

@@ -2,7 +2,6 @@ package allocsvr
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -65,18 +64,6 @@ func tapped(tap tappedConn) func(*Config) {
 	}
 }
 
-// oldLeader makes the leader take claims for handshakes, as releases up to 0.7.0 do.
-func oldLeader(c *Config) {
-	c.Stores = c.Stores[:1]
-	tapped(tappedConn{up: func(m *seqpb.SessionUp) {
-		if m.Hello != nil {
-			m.Hello.ClaimMs = 0
-		}
-	}})(c)
-}
-
-func newLeader(*Config) {}
-
 func verifyingFor(d time.Duration) func(*Config) {
 	var begun atomic.Bool
 	return func(c *Config) {
@@ -125,22 +112,20 @@ func TestSessionIsClaimedBeforeMoreThanTheHeaderIsRead(t *testing.T) {
 }
 
 func TestStartThatOutlastsTheLeaseSkipsNothing(t *testing.T) {
-	for _, leader := range []func(*Config){newLeader, oldLeader} {
-		inRig(t, storetest.Config{Auto: true}, func(r *rig) {
-			r.crashedNode()
-			var claims atomic.Int32
-			n := r.boot("a", leader, verifyingFor(15*time.Second), tapped(tappedConn{up: func(m *seqpb.SessionUp) {
-				if m.Hello.GetClaimMs() != 0 {
-					claims.Add(1)
-				}
-			}}))
-			n.wantNext(t, uid(1), 2)
-			before := claims.Load()
-			if time.Sleep(3 * time.Second); claims.Load() != before {
-				t.Error("the claims go on while the node serves")
+	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
+		r.crashedNode()
+		var claims atomic.Int32
+		n := r.boot("a", verifyingFor(15*time.Second), tapped(tappedConn{up: func(m *seqpb.SessionUp) {
+			if m.Hello.GetClaimMs() != 0 {
+				claims.Add(1)
 			}
-		})
-	}
+		}}))
+		n.wantNext(t, uid(1), 2)
+		before := claims.Load()
+		if time.Sleep(3 * time.Second); claims.Load() != before {
+			t.Error("the claims go on while the node serves")
+		}
+	})
 }
 
 func TestStartThatHangsLosesTheSession(t *testing.T) {
@@ -161,61 +146,33 @@ func TestAllowanceGrowsWithTheWorkBesideTheArena(t *testing.T) {
 	})
 }
 
-func TestCrashLoopLosesTheSessionUnderAnOldLeader(t *testing.T) {
+func TestLeaderThatTakesAClaimForAHandshakeGetsNoOther(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
-		cfg := r.crashedNode(oldLeader).cfg
-		for range 2 * allowanceMin / time.Second {
-			resumption, err := Resume(cfg, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
-			time.Sleep(time.Second)
-			if err := resumption.Close(); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if owner, _ := r.store.Owner(uid(1).Section(8)); owner != "" {
-			t.Errorf("%s still owns the section", owner)
-		}
-		r.wantGap(r.boot("a"))
-	})
-}
-
-func TestLateClaimLeavesNoSessionAtAnOldLeader(t *testing.T) {
-	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
-		cfg := r.crashedNode(oldLeader).cfg
-		r.boot("b")
-		time.Sleep(3 * time.Second)
-		var goodbye atomic.Bool
-		tapped(tappedConn{down: func(m *seqpb.SessionDown) { goodbye.CompareAndSwap(false, m.Goodbye != nil) }})(&cfg)
+		cfg := r.crashedNode().cfg
+		cfg.Stores = cfg.Stores[:1]
+		var claims atomic.Int32
+		tapped(tappedConn{up: func(m *seqpb.SessionUp) {
+			claims.Add(1)
+			m.Hello.ClaimMs = 0
+		}})(&cfg)
 		resumption, err := Resume(cfg, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer resumption.Close()
-		if !goodbye.Load() || resumption.claim.outcome() != claimRejected {
-			t.Errorf("the claim's own session ended: %v; outcome %d", goodbye.Load(), resumption.claim.outcome())
+		if time.Sleep(3 * time.Second); claims.Load() != 1 {
+			t.Errorf("%d claims", claims.Load())
 		}
 	})
 }
 
-func TestArenaWithoutRoomForItsConversionIsKeptOnlyWhileItsSessionLives(t *testing.T) {
-	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
-		cfg := r.crashedNode().cfg
-		withoutRoom := func(c *Config) {
-			resumption, err := Resume(*c, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
-			<-resumption.verified
-			resumption.previous, resumption.err = arena.Identity{}, &region.FullError{Path: "a"}
-			c.Resumption = resumption
-		}
-		withoutRoom(&cfg)
-		if _, err := Start(cfg); !errors.As(err, new(*region.FullError)) || r.nodes["a"].memory.Size() == 0 {
-			t.Fatalf("within the lease: %v", err)
-		}
-		time.Sleep(3 * time.Second)
-		r.wantGap(r.boot("a", withoutRoom))
-	})
+// An arena of another format belongs to a process of another release.
+func TestArenaOfAnUnknownFormatLeavesADeclaredGap(t *testing.T) {
+	for _, format := range []uint64{arena.FormatVersion - 1, arena.FormatVersion + 1} {
+		inRig(t, storetest.Config{Auto: true}, func(r *rig) {
+			version := &r.crashedNode().memory.Words(0, arena.PageWords*8)[1]
+			version.Store(version.Load() - arena.FormatVersion + format)
+			r.wantGap(r.boot("a"))
+		})
+	}
 }

@@ -134,10 +134,7 @@ func Start(cfg Config) (_ *Server, err error) {
 			return nil, err
 		}
 	}
-	previous, err := cfg.Resumption.await()
-	if err != nil {
-		return nil, err
-	}
+	previous := cfg.Resumption.await()
 	s.arena, s.claim = cfg.Resumption.arena, cfg.Resumption.claim
 	s.window = requestid.NewWindow(requestid.Options{
 		Arena: s.arena, EntriesMax: cfg.WindowEntriesMax, FillPercent: cfg.ArenaHighWater - evict.Hysteresis, Window: cfg.Window, Logger: log,

@@ -18,8 +18,8 @@ import (
 // feedReads counts a node's reads from the stores, and can change what its feed gets.
 type feedReads struct {
 	keys, pages atomic.Int64
-	// noFeed makes the leader answer as release 0.7.0 does. forget makes it lose the changes of its pages.
-	noFeed, forget atomic.Bool
+	// noPage makes the leader reply without a page. forget makes it lose the changes of its pages.
+	noPage, forget atomic.Bool
 }
 
 type feedConn struct {
@@ -41,7 +41,7 @@ func (c feedConn) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadRe
 		return c.StoreConn.Read(ctx, q)
 	}
 	c.pages.Add(1)
-	if c.noFeed.Load() {
+	if c.noPage.Load() {
 		return &seqpb.ReadReply{}, nil
 	}
 	rep, err := c.StoreConn.Read(ctx, q)
@@ -188,20 +188,15 @@ func TestKeysAreReadAgainWhenTheFeedHasFallenBehind(t *testing.T) {
 	})
 }
 
-func TestKeysArePolledOnlyWhileTheLeaderHasNoFeed(t *testing.T) {
+func TestWatchOutlastsRepliesWithoutAPage(t *testing.T) {
 	inFeedRig(t, func(_ *rig, owner, other *node, reads *feedReads) {
-		reads.noFeed.Store(true)
 		w := other.watchAll(t, uids(10)...)
+		reads.noPage.Store(true)
 		owner.take(t, uid(7), 2)
-		w.until("a change that was polled", func() bool { return w.values[7] == 2 })
-		reads.noFeed.Store(false)
+		time.Sleep(100 * time.Millisecond)
 		owner.take(t, uid(7), 2)
-		w.until("a change during the upgrade", func() bool { return w.values[7] == 4 })
-		w.idle(2 * watchAlive)
-		keys := reads.keys.Load()
-		if w.idle(time.Minute); reads.keys.Load() != keys {
-			t.Errorf("%d keys were polled after the upgrade", reads.keys.Load()-keys)
-		}
+		reads.noPage.Store(false)
+		w.until("the change", func() bool { return w.values[7] == 4 })
 	})
 }
 

@@ -138,14 +138,6 @@ func (a *Arena) Peek() (id Identity, p Progress, bytes int64) {
 	return m.identity(), m.progressNow(), a.region.Size()
 }
 
-// Discard empties the arena that an earlier process left. Call it before Adopt or Reset.
-func (a *Arena) Discard() error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.verified = nil
-	return a.region.Clear()
-}
-
 // Previous verifies the arena left by an earlier process and returns its identity. It returns
 // ErrNone if there is no such arena, and an *UntrustedError if verification fails. If the arena is
 // already in use, it returns the current identity.
@@ -165,11 +157,6 @@ func (a *Arena) Previous() (Identity, error) {
 	m, err := verify(a.region, a.opts, a.guard, a.owner)
 	if err != nil {
 		return Identity{}, err
-	}
-	if m.header.format == format2 {
-		if err := m.convertFormat2(a.region); err != nil {
-			return Identity{}, fmt.Errorf("convert the arena of an earlier release: %w", err)
-		}
 	}
 	a.verified = m
 	return m.identity(), nil

@@ -32,12 +32,6 @@ func TestArenaFormatMatchesGoldenFiles(t *testing.T) {
 		t.Errorf("read %+v, %v", h, err)
 	}
 
-	labelAsFormat2(r)
-	for _, word := range []int{wordVersion, wordCRC} {
-		binary.LittleEndian.PutUint64(written[word*8:], r.Words(0, pageBytes)[word].Load())
-	}
-	g.Check("header", bytes.TrimRight(written, "\x00"))
-
 	words := func(values ...uint64) (b []byte) {
 		for _, v := range values {
 			b = binary.LittleEndian.AppendUint64(b, v)

@@ -11,8 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// FormatVersion is the version of the file format. A file of format 2 is converted (format2.go), and
-// others are never read.
+// FormatVersion is the version of the file format. A file of another format is never read: the node
+// starts empty, and the file's keys get declared gaps.
 const FormatVersion = 3
 
 // Heritage returns a compatibility string made of the arguments and the file format version. A new
@@ -86,7 +86,7 @@ func (b body) encode() []byte {
 		d = binary.AppendUvarint(d, s.MaxUID)
 	}
 	d = str(d, b.pass)
-	if b.originMS != 0 { // Releases up to 0.7.0 take it for padding.
+	if b.originMS != 0 {
 		d = binary.AppendUvarint(d, uint64(b.originMS))
 	}
 	return d
@@ -123,9 +123,7 @@ func decodeBody(p []byte) (b body, err error) {
 			ID: terms.SpaceID(id), Name: name, Kind: terms.Kind(kind), MaxUID: num(), Unhashed: kind&unhashedFlag != 0,
 		})
 	}
-	if r.Len() > 0 { // older headers have no session secret
-		b.pass = str()
-	}
+	b.pass = str()
 	if r.Len() > 0 {
 		b.originMS = int64(num())
 	}
@@ -176,7 +174,6 @@ type header struct {
 	body
 	incarnation terms.Incarnation
 	extents     uint32
-	format      uint32
 	bytes       int64
 }
 
@@ -209,13 +206,12 @@ func readHeader(r region.Region) (h header, err error) {
 		return bad(ReasonMagic, 0, 8, "magic %#x", m)
 	}
 	v := words[wordVersion].Load()
-	h.format = uint32(v)
-	if h.format != FormatVersion && h.format != format2 {
+	if format := uint32(v); format != FormatVersion {
 		reason := ReasonOldFormat
-		if h.format > FormatVersion {
+		if format > FormatVersion {
 			reason = ReasonNewFormat
 		}
-		return bad(reason, 8, 4, "format %d, this binary has %d", h.format, FormatVersion)
+		return bad(reason, 8, 4, "format %d, this binary has %d", format, FormatVersion)
 	}
 	h.bytes = int64(v >> 32)
 	if h.bytes < pageBytes || h.bytes%pageBytes != 0 || h.bytes > size {

@@ -60,9 +60,8 @@ func (e extent) entry(i int) *[dirEntryWords]atomic.Uint64 {
 
 // A page of names has kind terms.KindName. The remaining page kinds follow.
 const (
-	kindUIDBlock            = terms.KindUID // only in format 2
-	kindRecords  terms.Kind = 3             // pages of the deduplication cache
-	kindUIDs     terms.Kind = 4
+	kindRecords terms.Kind = 3 // pages of the deduplication cache
+	kindUIDs    terms.Kind = 4
 )
 
 func nameSlotKind(space terms.Kind) terms.Kind {
@@ -97,7 +96,7 @@ func readDirEntry(w *[dirEntryWords]atomic.Uint64, slot uint32) (d dirEntry, ok 
 		return dirEntry{}, true
 	}
 	d = dirEntry{kind: terms.Kind(meta >> 8), space: terms.SpaceID(meta >> 16), no: w[0].Load()}
-	return d, kindUIDBlock <= d.kind && d.kind <= kindUIDs && d.word(slot) == meta
+	return d, terms.KindName <= d.kind && d.kind <= kindUIDs && d.word(slot) == meta
 }
 
 func nameEntry(p *page, i int) *[nameEntryWords]atomic.Uint64 {

@@ -28,8 +28,6 @@ type memory struct {
 	clock clock.Steady
 
 	spacesMu sync.Mutex // guards changes to spaces
-	// uidPages lists each section's pages of format 2, until they are converted.
-	uidPages map[terms.Section][]uidPage
 
 	unsettledMu sync.Mutex
 	unsettled   []*section // sections whose freed entries may still have readers; no duplicates

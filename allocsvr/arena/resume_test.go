@@ -163,7 +163,7 @@ func TestInvalidArenaIsRejectedWithCorrectReason(t *testing.T) {
 		"other node":      {ReasonNode, func(_ *region.Heap, o *Options) { o.Node = "a2" }},
 		"other boot":      {ReasonBoot, func(_ *region.Heap, o *Options) { o.BootID = "boot-2" }},
 		"older format": {ReasonOldFormat, func(h *region.Heap, _ *Options) {
-			word(h, wordVersion*8).Store(pageBytes<<32 | (format2 - 1))
+			word(h, wordVersion*8).Store(pageBytes<<32 | (FormatVersion - 1))
 		}},
 		"newer format": {ReasonNewFormat, func(h *region.Heap, _ *Options) {
 			word(h, wordVersion*8).Store(pageBytes<<32 | (FormatVersion + 1))

@@ -165,13 +165,7 @@ func (v *verifier) slots() error {
 		if sp.Kind != d.spaceKind() {
 			return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d holds a %s of space %d, which has %ss", slot, d.spaceKind(), d.space, sp.Kind)
 		}
-		var err error
-		if d.kind == kindUIDBlock {
-			err = v.uidPage(slot, sp, d)
-		} else {
-			err = v.nameSlot(slot, sp, d)
-		}
-		if err != nil {
+		if err := v.nameSlot(slot, sp, d); err != nil {
 			return err
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/internal/storeread"
-	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -18,18 +17,14 @@ import (
 // from the stores only if its reader is behind, and after its value, so that no gap below that is missed.
 func (s *Issuer) Diff(ctx context.Context, reads []Read, cold []int, last []terms.Seq, timeout time.Duration) (inGaps []int64) {
 	deadline := time.Now().Add(timeout)
-	session, ok := s.cfg.Store.(*storelink.Session)
 	stored := make(map[terms.Key]storeread.Result, len(cold))
-	read := s.lookup
-	if ok {
-		read = func(ctx context.Context, keys []terms.Key, exact bool) ([]terms.Seq, []uint32, []int, error) {
-			results, err := session.LookupWithGaps(ctx, keys, exact)
-			for i, result := range results {
-				stored[keys[i]] = result
-			}
-			values, presence, elsewhere := storeread.Split(results)
-			return values, presence, elsewhere, err
+	read := func(ctx context.Context, keys []terms.Key, exact bool) ([]terms.Seq, []uint32, []int, error) {
+		results, err := s.cfg.Store.LookupWithGaps(ctx, keys, exact)
+		for i, result := range results {
+			stored[keys[i]] = result
 		}
+		values, presence, elsewhere := storeread.Split(results)
+		return values, presence, elsewhere, err
 	}
 	s.readCold(ctx, reads, cold, timeout, read)
 
@@ -49,13 +44,13 @@ func (s *Issuer) Diff(ctx context.Context, reads []Read, cold []int, last []term
 			rest, keys = append(rest, i), append(keys, r.Key)
 		}
 	}
-	if len(rest) == 0 || !ok || s.cfg.Table.Closed() != nil {
+	if len(rest) == 0 || s.cfg.Table.Closed() != nil {
 		return inGaps
 	}
 
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	results, err := session.LookupWithGaps(ctx, keys, false)
+	results, err := s.cfg.Store.LookupWithGaps(ctx, keys, false)
 	for n, i := range rest {
 		switch {
 		case err == nil:
@@ -68,7 +63,7 @@ func (s *Issuer) Diff(ctx context.Context, reads []Read, cold []int, last []term
 }
 
 func countInGaps(stored storeread.Result, last, current terms.Seq) (n int64) {
-	if !stored.HasGaps {
+	if stored.Elsewhere {
 		return -1
 	}
 	for _, g := range stored.Gaps {

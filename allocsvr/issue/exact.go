@@ -19,7 +19,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
-	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -198,22 +197,9 @@ func (s *Issuer) answerFromCommit(a *Ask, res *state.OpResult) {
 	if a.ID != nil {
 		a.Replayed = res.Replayed
 		// Deduplication is guaranteed only from the latest of these start times.
-		a.Since = max(a.Since, s.requestsSince(), t.Spaces().EverExact(a.Key).RequestsSinceMS())
+		a.Since = max(a.Since, s.cfg.Store.RequestsSince(), t.Spaces().EverExact(a.Key).RequestsSinceMS())
 	}
 	t.Committed(a.N, res.HoleTo != 0)
-}
-
-// requestKeeper is the optional method of a Store. The released Store interface cannot gain it.
-type requestKeeper interface{ RequestsSince() uint64 }
-
-var _ requestKeeper = (*storelink.Session)(nil)
-
-// requestsSince returns the Unix time in ms from which the stores know all request IDs.
-func (s *Issuer) requestsSince() uint64 {
-	if session, ok := s.cfg.Store.(requestKeeper); ok {
-		return session.RequestsSince()
-	}
-	return 0
 }
 
 // refusalFailure explains a refusal that this node cannot overcome by waiting.

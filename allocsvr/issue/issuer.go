@@ -29,8 +29,8 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
+	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/changefeed"
-	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -41,13 +41,13 @@ type Config struct {
 	Arena  *arena.Arena
 	Table  *sections.Table
 	Window *requestid.Window
-	Store  Store
+	Store  *storelink.Session
 	// MakeRoom triggers eviction, which continues while any request waits for memory. If it is nil,
 	// a full arena rejects new keys.
 	MakeRoom func()
-	// MaxInFlight, MaxWatchedKeys and MaxWait are described in allocsvr.Config.
-	MaxInFlight, MaxWatchedKeys int
-	MaxWait                     time.Duration
+	// MaxInFlight and MaxWait are described in allocsvr.Config.
+	MaxInFlight int
+	MaxWait     time.Duration
 	// News returns a channel that is closed at the next change of sections, routes or the lease.
 	News func() <-chan struct{}
 	// Settled returns a channel that is closed the next time that queued store operations complete.
@@ -60,18 +60,6 @@ type Config struct {
 	Leaving func() bool
 	Jitter  func(time.Duration) time.Duration
 	Count   *Counters
-}
-
-// Store is the Issuer's connection to the stores.
-type Store interface {
-	// Alive reports whether the lease is valid. Reserved numbers are issued only while it is.
-	Alive() bool
-	// Leader returns the store leader's address, or "" if none is known.
-	Leader() string
-	// Read returns the keys' last numbers, and the indexes of the keys that do not belong to this
-	// Set.
-	Read(ctx context.Context, keys []terms.Key) (last []terms.Seq, away []int, err error)
-	ReadGaps(ctx context.Context, keys ...terms.Key) ([]*seqpb.Gap, error)
 }
 
 // Counters holds the Issuer's statistics, which accumulate across sessions. Calls served from
@@ -102,7 +90,6 @@ type Issuer struct {
 func New(cfg Config) *Issuer {
 	s := &Issuer{cfg: cfg, WatchReads: make(chan struct{}, 1), ids: terms.NewIDSource()}
 	s.waiters = &waiters{s: s, wake: make(chan struct{}, 1)}
-	s.watches.keys = keywatch.NewKeyPool(cfg.MaxWatchedKeys)
 	if cfg.Table != nil {
 		cfg.Table.Observe(s.watches.advanced, s.watches.moved)
 	}

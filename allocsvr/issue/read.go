@@ -103,24 +103,7 @@ func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answere
 
 // ReadCold answers the reads at the given indexes, waiting for the stores if necessary.
 func (s *Issuer) ReadCold(ctx context.Context, reads []Read, cold []int, timeout time.Duration) {
-	s.readCold(ctx, reads, cold, timeout, s.lookup)
-}
-
-// lookup reads the keys' last numbers from the stores and, if supported, whether each key exists.
-// It also returns the indexes of the keys that the stores cannot answer. In an exact space, these
-// include keys whose owner still has reserved numbers.
-func (s *Issuer) lookup(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, unanswered []int, err error) {
-	session, ok := s.cfg.Store.(*storelink.Session)
-	switch {
-	case ok && exact:
-		return session.LookupExact(ctx, keys)
-	case ok:
-		return session.Lookup(ctx, keys)
-	case exact:
-		return nil, nil, nil, errors.New("this store link cannot read exact spaces")
-	}
-	last, unanswered, err = s.cfg.Store.Read(ctx, keys)
-	return last, nil, unanswered, err
+	s.readCold(ctx, reads, cold, timeout, s.cfg.Store.Lookup)
 }
 
 type readFunc = func(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, unanswered []int, err error)

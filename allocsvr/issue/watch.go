@@ -16,28 +16,16 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// KeyStream is the stream on which a subscription sends updates to its caller.
-type KeyStream interface {
-	Context() context.Context
-	Send(*seqpb.KeyValues) error
-}
-
 // Watch sends the keys' last numbers and then their changes, at most once in intervalMS milliseconds
 // (0 selects the default). It returns once this node serves none of the keys.
-func (s *Issuer) Watch(keys []terms.Key, intervalMS uint32, to KeyStream) error {
-	subscriber, ok := to.(keywatch.Subscriber)
-	if !ok {
-		subscriber = keywatch.Subscriber{Stream: to, Account: s.watches.keys.Account("")}
-	}
+func (s *Issuer) Watch(keys []terms.Key, intervalMS uint32, to keywatch.Subscriber) error {
 	m := s.watches.enter(s)
 	defer s.watches.leave()
-	return m.index.Subscribe(keys, intervalMS, subscriber)
+	return m.index.Subscribe(keys, intervalMS, to)
 }
 
 // watches has a monitor, and with it an index, only while there are subscriptions.
 type watches struct {
-	// keys limits the callers of Issuer.Watch that bring no account.
-	keys    *keywatch.Pool
 	monitor atomic.Pointer[monitor]
 
 	mu            sync.Mutex
@@ -161,7 +149,7 @@ func (s *Issuer) lookupInTurn(ctx context.Context, keys []terms.Key, exact bool)
 	select {
 	case s.WatchReads <- struct{}{}:
 		defer func() { <-s.WatchReads }()
-		return s.lookup(ctx, keys, exact)
+		return s.cfg.Store.Lookup(ctx, keys, exact)
 	case <-ctx.Done():
 		return nil, nil, nil, ctx.Err()
 	}

@@ -39,5 +39,5 @@ func (f watchFeed) History(space terms.SpaceID) uint64 {
 func (f watchFeed) Covers(k terms.Key) bool { return f.s.cfg.Table.ServesExact(k) }
 
 func (f watchFeed) Read(ctx context.Context, after uint64) (*seqpb.FeedPage, error) {
-	return f.readFeed(ctx, after)
+	return f.s.cfg.Store.ReadFeed(ctx, after)
 }

@@ -49,8 +49,7 @@ func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 		if !t.Spaces().Exact(k) {
 			return false
 		}
-		// Skipping a key is safe: the leader will ask for it again. It paces its requests, unless it is
-		// of an older release.
+		// Skipping a key is safe: the leader will ask for it again.
 		if t.cfg.Count.Returning.Load() >= bulk.IdleKeys {
 			return true
 		}

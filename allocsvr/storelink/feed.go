@@ -9,7 +9,7 @@ import (
 )
 
 // ReadFeed returns the committed changes of exact spaces after a position, and waits a while if there
-// are none. The page is nil if the leader is of a release that has no feed.
+// are none.
 func (s *Session) ReadFeed(ctx context.Context, after uint64) (*seqpb.FeedPage, error) {
 	l, _ := s.linkNow()
 	if l == nil {
@@ -26,5 +26,11 @@ func (s *Session) ReadFeed(ctx context.Context, after uint64) (*seqpb.FeedPage, 
 	if rep.CallersWaiting { // A node that has only watchers learns of the others' callers here.
 		s.throttle.NoteCallers()
 	}
-	return rep.Feed, s.checkRefusal(l, rep.Refusal)
+	if err := s.checkRefusal(l, rep.Refusal); err != nil {
+		return nil, err
+	}
+	if rep.Feed == nil {
+		return nil, fmt.Errorf("store %s: the reply has no page of the change feed", l.addr)
+	}
+	return rep.Feed, nil
 }

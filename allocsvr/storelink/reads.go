@@ -10,26 +10,12 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Read returns the keys' values from the stores. It fails immediately if there is no leader. The
-// second result holds the indexes of the keys that this Set cannot currently read.
-func (s *Session) Read(ctx context.Context, keys []terms.Key) (vals []terms.Seq, away []int, err error) {
-	vals, _, away, err = s.Lookup(ctx, keys)
-	return vals, away, err
-}
-
-// Lookup is like Read, but also returns whether each key exists. Use terms.PresenceAt to read that
-// list.
-func (s *Session) Lookup(ctx context.Context, keys []terms.Key) (vals []terms.Seq, presence []uint32, away []int, err error) {
-	return s.lookup(ctx, keys, false)
-}
-
-// LookupExact is like Lookup, but this node need not own the keys. A key counts as unreadable while
-// an AllocSvr holds reserved numbers for it, because only that AllocSvr knows its current value.
-func (s *Session) LookupExact(ctx context.Context, keys []terms.Key) (vals []terms.Seq, presence []uint32, away []int, err error) {
-	return s.lookup(ctx, keys, true)
-}
-
-func (s *Session) lookup(ctx context.Context, keys []terms.Key, anyNode bool) (vals []terms.Seq, presence []uint32, away []int, err error) {
+// Lookup returns the keys' values from the stores, whether each key exists (see terms.PresenceAt), and the
+// indexes of the keys that this Set cannot currently read. It fails immediately if there is no leader.
+//
+// With anyNode, this node need not own the keys. A key then counts as unreadable while an AllocSvr holds
+// reserved numbers for it, because only that AllocSvr knows its current value.
+func (s *Session) Lookup(ctx context.Context, keys []terms.Key, anyNode bool) (vals []terms.Seq, presence []uint32, away []int, err error) {
 	results, err := s.queueRead(ctx, storeread.Kind{AnyNode: anyNode}, keys)
 	if err != nil {
 		return nil, nil, nil, err
@@ -38,8 +24,7 @@ func (s *Session) lookup(ctx context.Context, keys []terms.Key, anyNode bool) (v
 	return vals, presence, away, nil
 }
 
-// LookupWithGaps is like Lookup or, with anyNode, LookupExact. It also returns each key's gaps, from the
-// same state as its value.
+// LookupWithGaps is like Lookup, but also returns each key's gaps, from the same state as its value.
 func (s *Session) LookupWithGaps(ctx context.Context, keys []terms.Key, anyNode bool) ([]storeread.Result, error) {
 	return s.queueRead(ctx, storeread.Kind{AnyNode: anyNode, WithGaps: true}, keys)
 }

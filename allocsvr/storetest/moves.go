@@ -78,7 +78,7 @@ func (p Part) Waiting() int {
 }
 
 // Vacate releases one key and then the whole migrating range on behalf of a node, which never sees
-// the reply. It sends both operations in one batch, as older AllocSvrs do.
+// the reply. It sends both operations in one batch.
 func (p Part) Vacate(node string, k terms.Key, cur terms.Seq) state.Refusal {
 	_, epoch := p.s.Owner(k.Section(p.s.cfg.Sections))
 	p.s.mu.Lock()

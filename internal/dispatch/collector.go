@@ -44,7 +44,7 @@ func (m *Metrics) Snapshot() (all []Series) {
 
 var (
 	requestsDesc = prometheus.NewDesc("seqsvr_requests_total",
-		"Client requests by result. A batch counts once, with the code of its first failed key. A forwarded request also counts at the owner, as frames. Older Go SDKs ask twice for a cold key, and the first request may count as busy.",
+		"Client requests by result. A batch counts once, with the code of its first failed key. A forwarded request also counts at the owner, as frames.",
 		[]string{"protocol", "operation", "code"}, nil)
 	durationDesc = prometheus.NewDesc("seqsvr_request_duration_seconds",
 		"Time taken to serve a client request, including forwarding. For a stream, the time to its first message.",

@@ -52,9 +52,9 @@ func (r *Request) setLast(last []uint64) error {
 	return nil
 }
 
-// countRemainingGaps asks for the gaps that did not come with the values, as during an election or from
-// stores of release 0.7.0. The SDK has done so for forwarded keys. It works on copies of the items, so
-// that a failed lookup does not fail the request.
+// countRemainingGaps asks for the gaps that did not come with the values, as during an election. The SDK
+// has done so for forwarded keys. It works on copies of the items, so that a failed lookup does not
+// fail the request.
 func (r *Request) countRemainingGaps() {
 	all := r.Items
 	var positions []int

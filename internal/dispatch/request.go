@@ -43,7 +43,7 @@ type Request struct {
 	// items come from separate Redis commands.
 	Independent bool
 	// Partial lets Alloc return as soon as some keys are answered. Keys that are still waiting for
-	// the stores then fail. Only version 0.3.0 of the SDK sets it.
+	// the stores then fail.
 	Partial bool
 	// Incremental lets Local.Alloc return before all keys are answered. The remaining answers then
 	// arrive through Request.Deferred.

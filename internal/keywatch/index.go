@@ -104,9 +104,6 @@ func New(cfg Config) *Index {
 // Run reads keys from the stores until ctx ends.
 func (x *Index) Run(ctx context.Context) { x.reader.run(ctx) }
 
-// Reading reports whether some key is waiting for the stores.
-func (x *Index) Reading() bool { return x.reader.busy.Load() }
-
 // Close ends all present and future subscriptions with an error.
 func (x *Index) Close(why error) { x.closed.Set(why) }
 

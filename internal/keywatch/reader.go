@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/bulk"
@@ -45,7 +44,6 @@ type reader struct {
 	source   Source
 	throttle *bulk.Throttle
 	wake     chan struct{}
-	busy     atomic.Bool
 
 	mu sync.Mutex
 	// turns lists the subscriptions that have queued keys.
@@ -138,7 +136,6 @@ func (r *reader) giveTurn(s *subscription) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.turns = append(r.turns, s)
-	r.busy.Store(true)
 	notify.Ring(r.wake)
 }
 
@@ -159,7 +156,6 @@ func (r *reader) awaitWork(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		r.mu.Lock()
 		busy := len(r.turns) > 0
-		r.busy.Store(busy)
 		r.mu.Unlock()
 		if busy {
 			return true

@@ -30,7 +30,7 @@ type Feed interface {
 	History(terms.SpaceID) uint64
 	// Covers reports whether the feed has a key's changes.
 	Covers(terms.Key) bool
-	// Read returns the changes after a position. The page is nil if the leader has no feed.
+	// Read returns the changes after a position.
 	Read(ctx context.Context, after uint64) (*seqpb.FeedPage, error)
 }
 

@@ -65,7 +65,7 @@ func (r *File) Lock() error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("arena %s: %w", r.path, err), f.Close())
 	}
-	length := max(r.max, 3*st.Size()) // The conversion of an older format may need more than twice its size.
+	length := max(r.max, st.Size())
 	page := int64(os.Getpagesize())
 	length = max((length+page-1)/page*page, page)
 	mem, unmap, err := mapFile(int(f.Fd()), length)

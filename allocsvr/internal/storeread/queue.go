@@ -36,9 +36,7 @@ type Result struct {
 	Presence terms.Presence
 	// Elsewhere means that the stores cannot answer for the key now. The other fields are then unset.
 	Elsewhere bool
-	// HasGaps is set if Gaps is complete. Stores of release 0.7.0 return no gaps.
-	HasGaps bool
-	Gaps    []*seqpb.Gap
+	Gaps      []*seqpb.Gap
 }
 
 // Send makes one request.
@@ -295,7 +293,7 @@ func resultsOf(rep *seqpb.ReadReply, keys int) ([]Result, error) {
 	}
 	results := make([]Result, keys)
 	for i, v := range rep.Value {
-		results[i] = Result{Value: terms.Seq(v), Presence: terms.PresenceAt(rep.Presence, i), HasGaps: rep.WithGaps}
+		results[i] = Result{Value: terms.Seq(v), Presence: terms.PresenceAt(rep.Presence, i)}
 	}
 	for _, g := range rep.Gaps {
 		if g == nil || int(g.Index) >= keys {

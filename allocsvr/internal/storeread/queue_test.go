@@ -37,7 +37,7 @@ func (s *store) send(ctx context.Context, kind Kind, keys []terms.Key) (*seqpb.R
 	if !notify.Pause(ctx, delay) {
 		return nil, ctx.Err()
 	}
-	rep := &seqpb.ReadReply{WithGaps: kind.WithGaps, CallersWaiting: s.callersWaiting}
+	rep := &seqpb.ReadReply{CallersWaiting: s.callersWaiting}
 	for i, k := range keys {
 		rep.Value = append(rep.Value, k.Hi)
 		if kind.WithGaps && k.Hi%7 == 0 {
@@ -57,7 +57,7 @@ func readUIDs(t *testing.T, q *Queue, timeout time.Duration, kind Kind, first, c
 	results, err := q.Read(ctx, kind, keys)
 	for i, r := range results {
 		hasGap := len(r.Gaps) == 1 && r.Gaps[0].To == keys[i].Hi
-		if uint64(r.Value) != keys[i].Hi || r.HasGaps != kind.WithGaps || hasGap != (kind.WithGaps && keys[i].Hi%7 == 0) {
+		if uint64(r.Value) != keys[i].Hi || hasGap != (kind.WithGaps && keys[i].Hi%7 == 0) {
 			t.Errorf("uid %d: %+v", keys[i].Hi, r)
 		}
 	}
