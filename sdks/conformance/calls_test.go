@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// testCalls checks what must work with the current servers and with those of 0.4.0.
+// testCalls checks what must work with the current servers and with those of the previous release.
 func testCalls(t *testing.T, c *testCluster, drivers []*driver) {
 	reference := c.goSDK()
 	restricted := c.addUser("restricted", "--role", "allocate", "--space", exact, "--prefix", "mine:")
@@ -41,6 +41,7 @@ func testWithoutCluster(run func(name string, test func(session))) {
 	run("ManyKeys", testManyKeys)
 	run("OrderOfOneKey", testOrderOfOneKey)
 	run("Uids", func(s session) { testUids(s.in("uid")) })
+	run("PaddedUid", testPaddedUid)
 	run("RepeatedKey", testRepeatedKey)
 	run("Refusals", testRefusals)
 	run("IDs", testIDs)
@@ -53,13 +54,11 @@ func TestFakes(t *testing.T) {
 	testWithoutCluster(func(name string, test func(session)) {
 		forEach(t, name, drivers, func(t *testing.T, d *driver) { test(d.open(t, fields{"fake": true})) })
 	})
-	forEach(t, "PaddedUid", drivers, func(t *testing.T, d *driver) { testPaddedUid(d.open(t, fields{"fake": true})) })
 }
 
 func TestCalls(t *testing.T) {
 	c, drivers := startCluster(t, currentBinaries(t), 3), startDrivers(t)
 	testCalls(t, c, drivers)
-	forEach(t, "PaddedUid", drivers, func(t *testing.T, d *driver) { testPaddedUid(d.open(t, c.options())) })
 	forEach(t, "LargeWatch", drivers, func(t *testing.T, d *driver) {
 		s := d.open(t, c.options())
 		keys, tooLong := s.manyKeys(), strings.Repeat("x", 200)
@@ -75,19 +74,10 @@ func TestCalls(t *testing.T) {
 	t.Run("Credentials", func(t *testing.T) { testCredentials(t, c, drivers) })
 }
 
-func TestServersOf040(t *testing.T) {
+func TestServersOfThePreviousRelease(t *testing.T) {
 	needSDKs(t)
-	c, drivers := startCluster(t, output(t, nil, "../../scripts/build-release", "568ab3ea"), 3), startDrivers(t)
-	testCalls(t, c, drivers)
-	forEach(t, "SaysWhatIsMissing", drivers, func(t *testing.T, d *driver) {
-		s := d.open(t, c.options())
-		s.ok("watch", fields{"keys": s.manyKeys()}, nil)
-		s.awaitUpdate("that the watch is too large", func(m message) bool { return m.Error != nil && m.Error.Kind == "unsupported" })
-
-		pinned := d.open(t, c.options().with(fields{"cluster_id": "1234"}))
-		s.refused(pinned.call("alloc", fields{"key": s.key("a")}), "unsupported", "0.4.0")
-		s.want("current", fields{"key": s.key("a")}, `"0"`)
-	})
+	releases := strings.Fields(output(t, nil, "../../scripts/releases"))
+	testCalls(t, startCluster(t, output(t, nil, "../../scripts/build-release", releases[len(releases)-1]), 3), startDrivers(t))
 }
 
 func (c *testCluster) id() string {
@@ -221,7 +211,6 @@ func testRepeatedKey(s session) {
 	s.want("alloc_many", fields{"keys": []string{a, b, a}}, `[{"ok":{"first":"2"}},{"ok":{"first":"2"}},{"ok":{"first":"3"}}]`)
 }
 
-// testPaddedUid is no part of testCalls, because servers of 0.4.0 accept such a uid.
 func testPaddedUid(s session) {
 	s.refused(s.in("uid").call("current", fields{"key": "042"}), "invalid_argument", "leading zeros")
 }

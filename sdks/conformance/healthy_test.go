@@ -19,7 +19,7 @@ import (
 type healthyCase struct {
 	// delay returns how long the node takes for a request that arrives at the given time of the case.
 	delay func(at time.Duration) time.Duration
-	// needs is the median delay that the link causes. Since 0.8.0, an SDK has had at most two requests of
+	// needs is the median delay that the link causes. An SDK has at most two requests of
 	// 1,000 keys in flight, so a call of a steady load waits for half a round trip before it is sent.
 	needs   time.Duration
 	timeout time.Duration

@@ -188,9 +188,3 @@ func TestCallsBehindAProxyWithTheNodesUnreachable(t *testing.T) {
 		t.Error("no client has tried discovery")
 	}
 }
-
-func TestServersOf080(t *testing.T) {
-	testenv.Long(t)
-	needSDKs(t)
-	testCalls(t, startCluster(t, output(t, nil, "../../scripts/build-release", "24a71a43"), 3), startDrivers(t))
-}

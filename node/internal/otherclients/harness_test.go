@@ -1,11 +1,10 @@
-// Package otherclients runs Redis client libraries and the HTTP clients of 0.4.0 against a cluster whose nodes fail.
+// Package otherclients runs Redis client libraries against a cluster whose nodes fail.
 package otherclients
 
 import (
 	"bufio"
 	"bytes"
 	"context"
-	"io"
 	"os"
 	"os/exec"
 	"sync"
@@ -64,13 +63,11 @@ var faults = []struct {
 
 // run starts a program that is killed when the test ends, and passes each line of its output to the
 // callback.
-func run(t *testing.T, env []string, printed func(line string), command ...string) (stdin io.Writer) {
+func run(t *testing.T, env []string, printed func(line string), command ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 	var stderr bytes.Buffer
 	cmd.Env, cmd.Stderr, cmd.SysProcAttr = append(os.Environ(), env...), &stderr, cluster.ChildAttr()
-	stdin, err := cmd.StdinPipe()
-	must(t, err)
 	stdout, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
@@ -87,7 +84,6 @@ func run(t *testing.T, env []string, printed func(line string), command ...strin
 			t.Logf("%q: %s", command, stderr.Bytes()[max(0, stderr.Len()-3000):])
 		}
 	})
-	return stdin
 }
 
 func build(t *testing.T, command ...string) {

@@ -1,6 +1,6 @@
 import type { Entry } from "./backend.js";
 import { performance } from "./clock.js";
-import { type Cluster, type Node, oldNode } from "./cluster.js";
+import type { Cluster, Node } from "./cluster.js";
 import { UnavailableError } from "./errors.js";
 import type { Request } from "./exchange.js";
 import { MalformedReply } from "./head.js";
@@ -21,9 +21,7 @@ export const longBackoffMax = 250;
 export interface Job {
   readonly entry: Entry;
   /** Jobs of one scope can share a request if their groups are equal. */
-  group: string;
-  /** The most keys in this job's next request. */
-  limit: number;
+  readonly group: string;
   failures: number;
   /** Whether a node has reported that it could not serve this very key in time. */
   slow: boolean;
@@ -79,11 +77,6 @@ export class Attempt {
     for (const { entry } of this.jobs) this.#refuseIfLate(entry, now, 0, "not sent: the Set is overloaded");
     this.jobs = this.jobs.filter((job) => job.entry.sendable);
     if (this.jobs.length === 0) return Promise.resolve(0);
-    const old = this.#node.old;
-    if (old && this.jobs.some((job) => job.entry.args.count !== head.args.count)) {
-      for (const job of this.jobs) job.group += ` count ${job.entry.args.count}`;
-      return Promise.resolve(0);
-    }
     const { name } = this.#node.endpoint;
     for (const { entry } of this.jobs) {
       entry.attempts++;
@@ -104,7 +97,7 @@ export class Attempt {
         entry.inFlight = true;
         entry.firstSentAt ??= this.#sentAt;
       }
-      return encode(head, entries, old, Math.min(this.#nodeTimeout(wait), this.#timeLeft()));
+      return encode(head, entries, Math.min(this.#nodeTimeout(wait), this.#timeLeft()));
     };
     return new Promise((resolve) => {
       const keepWaiting = () => {
@@ -222,15 +215,6 @@ export class Attempt {
   #settle(request: Request, reply: unknown[] | Failure): number {
     for (const job of this.jobs) job.request = undefined;
     const whole = reply instanceof Failure;
-    // One key can make a node of 0.4.0 refuse the whole request. Halving finds that key.
-    const split = whole && this.jobs.length > 1 && (reply.status === 400 || reply.status === 403);
-    if (split || reply === oldNode) {
-      for (const job of this.jobs) {
-        job.entry.inFlight = false;
-        if (split) job.limit = Math.ceil(this.jobs.length / 2);
-      }
-      return 0;
-    }
     if (!whole) this.#measure(request, reply);
     const served: Entry[] = [];
     const retries = new Map<Job, Failure>();

@@ -19,7 +19,6 @@ const backgroundWaits = 3;
 export class Node {
   readonly endpoint: Endpoint;
   avoidUntil = 0;
-  oldUntil = 0;
   /** Whether the node has served a request since the client last moved to it from another node. */
   proven = false;
   /** Whether the node's latest answer shows that it cannot check the cluster ID. */
@@ -44,15 +43,7 @@ export class Node {
     this.endpoint = new Endpoint(url);
     this.reachable = this.everReached = seed;
   }
-
-  /** Whether the node was recently found to run 0.4.0, which rejects the newer request fields. */
-  get old(): boolean {
-    return performance.now() < this.oldUntil;
-  }
 }
-
-/** The node runs 0.4.0 and has done nothing. The request can be sent again at once, in the old form. */
-export const oldNode = new Failure("unsupported", "the node runs release 0.4.0", 0);
 
 /** A node is avoided for longer if it gave no usable answer than if it reported a passing error. */
 export function avoidFor(failure: Failure): number {
@@ -225,7 +216,6 @@ export class Cluster {
 
   /** Like `send`, but starts no discovery. */
   async exchange(node: Node, request: Request): Promise<string> {
-    const wasOld = node.old;
     const token = typeof this.#token === "string" ? this.#token : await this.#askForToken(this.#token, request.timeout);
     if (this.otherCluster !== undefined) throw this.#wrongCluster();
     const onStream = (reply: Head) => {
@@ -255,10 +245,8 @@ export class Cluster {
     if (reply.status === 401 && !node.seed) throw new Failure(failure.kind, failure.message, 421);
     const lacksRoute = request.stream !== undefined && failure.kind === "not_found";
     const lacksField = reply.status === 400 && failure.message.includes("unknown field");
-    if (!wasOld && !reply.clusterId && (lacksRoute || lacksField)) {
-      if (this.pinned) throw this.#unchecked(node);
-      node.oldUntil = performance.now() + 60_000;
-      throw oldNode;
+    if (!reply.clusterId && (lacksRoute || lacksField)) {
+      throw new Failure("unsupported", `${node.url.host} is too old for this SDK: upgrade the cluster`, 400);
     }
     node.unchecked = false;
     throw failure;
@@ -340,7 +328,7 @@ export class Cluster {
   }
 
   #unchecked(node: Node): Failure {
-    const message = `${node.url.host} cannot check the cluster ID: upgrade it to a release after 0.4.0`;
+    const message = `${node.url.host} does not confirm the cluster ID: upgrade it, or make the proxy pass on the header Seqsvr-Cluster-Id`;
     node.unchecked = true;
     return new Failure("unsupported", message, this.seeds.every((seed) => seed.unchecked) ? 409 : 421);
   }

@@ -45,7 +45,6 @@ interface Lane {
   readonly scope: Scope;
   readonly name: string;
   readonly group: string;
-  readonly limit: number;
   route: Route;
   readonly detour: boolean;
   readonly ready: List<Line>;
@@ -71,7 +70,7 @@ export class Dispatcher implements Backend {
       const { operation, space, args } = entry;
       const scope = this.#scopeOf(operation, space);
       const group = operation === "advance" ? JSON.stringify(args.shared) : "";
-      const job = { entry, group, limit: maxKeys, failures: 0, slow: false, timedOut: false };
+      const job = { entry, group, failures: 0, slow: false, timedOut: false };
       const line = scope.lines.get(args.key);
       if (line) {
         line.jobs.push(job);
@@ -123,15 +122,15 @@ export class Dispatcher implements Backend {
       return;
     }
     if (head !== line.jobs[0]) line.jobs.splice(0, line.jobs.indexOf(head));
-    const { entry, group, limit, detour = false } = head;
+    const { entry, group, detour = false } = head;
     const stale = entry.permit.generation !== this.router.generation;
     const route = stale ? this.router.lookup(entry.space, entry.args.key) : entry.route;
     // Retries and large calls have their own lanes, so that they do not hold up the other keys.
     const size = entry.permit.routes.length > largeCall ? "large " : "";
-    const name = route.name + (head.failures === 0 && limit === maxKeys ? size : `retry ${detour} ${limit} `) + group;
+    const name = route.name + (head.failures === 0 ? size : `retry ${detour} `) + group;
     let lane = scope.lanes.get(name);
     if (!lane) {
-      lane = { scope, name, group, limit, route, detour, ready: new List(), requests: 0 };
+      lane = { scope, name, group, route, detour, ready: new List(), requests: 0 };
       scope.lanes.set(name, lane);
     }
     lane.route = route;
@@ -196,7 +195,7 @@ function take(lane: Lane): { lines: Line[]; jobs: Job[] } {
   const lines: Line[] = [];
   const jobs: Job[] = [];
   let bytes = 0;
-  const full = () => jobs.length === lane.limit || bytes >= maxKeyListBytes;
+  const full = () => jobs.length === maxKeys || bytes >= maxKeyListBytes;
   for (let line; (line = lane.ready.first) && !full();) {
     lane.ready.remove(line);
     lines.push(line);

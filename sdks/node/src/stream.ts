@@ -1,13 +1,12 @@
 import type { Sink } from "./backend.js";
 import { performance, sleep } from "./clock.js";
-import { type Cluster, type Node, oldNode } from "./cluster.js";
+import type { Cluster, Node } from "./cluster.js";
 import { RefusedError } from "./errors.js";
 import type { Request } from "./exchange.js";
 import { MalformedReply } from "./head.js";
 import type { Turns } from "./turns.js";
 import { Failure, type Result } from "./wire.js";
 
-const maxOldPathBytes = 12_000;
 /** No event of a node comes near this length. */
 const maxLineLength = 1024 * 1024;
 /** A watch retries forever, so a wrong address or CA would otherwise go unnoticed. */
@@ -131,11 +130,11 @@ export class EventStream {
     while (this.#wanted) {
       if (this.keys.size > largeStreamKeys && !(await this.#takeTurn())) return;
       const node = cluster.current;
-      const request = this.#request(node);
+      const request = this.#request();
       this.#connection = { node, request };
       const failure = await this.#read(node, request);
       this.#turn?.end();
-      if (failure === oldNode || !this.#wanted) continue;
+      if (!this.#wanted) continue;
       if (!failure.retryable) {
         this.sink.fail(new RefusedError(failure.kind, failure.message));
         return;
@@ -160,29 +159,18 @@ export class EventStream {
     return this.#wanted;
   }
 
-  #request({ old }: Node): Request {
+  #request(): Request {
     const { space } = this;
     const keys = [...this.keys];
     const timeout = this.cluster.attemptTimeout(this.#failures);
-    const path = "/v1/watch?numbers=string";
-    const common = { stream: this.#reader(old), signal: this.#stopper.signal };
-    if (old) {
-      const query = new URLSearchParams([["space", space], ...keys.map((key): [string, string] => ["key", key])]);
-      // Its heartbeat comes only once a second.
-      return { ...common, method: "GET", path: `${path}&${query.toString()}`, body: () => "", timeout: timeout + 1000 };
-    }
     const heartbeat = Math.min(1000, Math.max(100, Math.round((timeout * 5) / 14)));
     const body = () => JSON.stringify({ space, keys, partial: true, heartbeat_ms: heartbeat });
-    const position = encodeURIComponent(this.#position);
-    return { ...common, method: "POST", path: `${path}&handover=true&resume=${position}`, body, timeout };
+    const path = `/v1/watch?numbers=string&handover=true&resume=${encodeURIComponent(this.#position)}`;
+    return { method: "POST", path, body, timeout, stream: this.#reader(), signal: this.#stopper.signal };
   }
 
   /** Reads a stream until it ends, and returns the reason. */
   async #read(node: Node, request: Request): Promise<Failure> {
-    if (request.path.length > maxOldPathBytes) {
-      const message = `${node.url.host} cannot watch this many keys: upgrade it to a release after 0.4.0`;
-      return new Failure("unsupported", message, 400);
-    }
     try {
       await this.cluster.send(node, request);
       return new Failure("unavailable", "the node ended the stream", 503);
@@ -192,7 +180,7 @@ export class EventStream {
   }
 
   /** Returns the function that takes one connection's text. */
-  #reader(old: boolean): (text: string) => void {
+  #reader(): (text: string) => void {
     let rest = "";
     return (text) => {
       this.cluster.checkStream();
@@ -201,12 +189,12 @@ export class EventStream {
       rest = lines.pop() ?? "";
       if (rest.length > maxLineLength) throw new MalformedReply("a line of the stream is too long");
       for (const line of lines) {
-        if (line.startsWith("data:")) this.#handle(JSON.parse(line.slice("data:".length)) as StreamEvent, old);
+        if (line.startsWith("data:")) this.#handle(JSON.parse(line.slice("data:".length)) as StreamEvent);
       }
     };
   }
 
-  #handle(event: StreamEvent, old: boolean): void {
+  #handle(event: StreamEvent): void {
     if ("leaving" in event) return this.#leave();
     if ("position" in event) return this.#reach(event.position);
     this.#events++;
@@ -219,8 +207,6 @@ export class EventStream {
       if (this.keys.has(event.key)) this.sink.value(event.key, BigInt(event.current), restored);
     } else if (!failure.retryable) {
       if (this.keys.has(event.key)) this.sink.drop(event.key, new RefusedError(failure.kind, failure.message));
-    } else if (old) {
-      throw failure; // A node of 0.4.0 keeps the stream open when it is cut off from the cluster.
     } else if (failure.kind === "busy") {
       this.owner.atLimit(failure.message);
     }

@@ -84,15 +84,13 @@ export function sizeOf({ args }: Item): number {
   return 6 * (args.key.length + (args.requestId?.length ?? 0)) + 32;
 }
 
-/** Encodes entries that agree with `head`. Nodes of 0.4.0 are `old`, and need equal counts too. */
-export function encode(head: Item, entries: Item[], old: boolean, nodeTimeout: number): string {
+/** Encodes entries that agree with `head`. */
+export function encode(head: Item, entries: Item[], nodeTimeout: number): string {
   const { operation, space, args } = head;
   if (!hasKeys(operation)) return args.shared ? JSON.stringify(args.shared) : "";
   const body: Record<string, unknown> = { space, keys: entries.map((e) => e.args.key), ...args.shared };
-  if (!old) {
-    body.partial = true;
-    body.timeout_ms = Math.min(maxNodeTimeout, Math.ceil(nodeTimeout));
-  }
+  body.partial = true;
+  body.timeout_ms = Math.min(maxNodeTimeout, Math.ceil(nodeTimeout));
   if (operation === "alloc") {
     body.request_ids = entries.map((e) => e.args.requestId);
     if (entries.every((e) => e.args.count === args.count)) body.n = args.count;

@@ -143,19 +143,18 @@ test("an error says whether a number may have been allocated", async (t) => {
   await assert.rejects(connect(t, [dead], { timeout: 50 }).space("conv").alloc("a"), { mayHaveAllocated: false });
 });
 
-test("a node of 0.4.0 gets old requests, and its refusal fails only the bad key", async (t) => {
-  const node = await mockNode(t, ({ body }, response) => {
-    if (body.partial || body.counts || body.timeout_ms)
-      return answer(response, problem(400, "invalid_argument", "unknown field"));
-    return body.keys.includes("bad") && answer(response, problem(400, "invalid_argument"));
-  });
-  const conv = connect(t, [node]).space("conv");
-  const results = await all([
-    conv.alloc("a", { count: 5 }),
-    ...["a", "b", "bad", "a", "c"].map((key) => conv.alloc(key)),
-  ]);
-  assert.deepEqual(firsts(results), [1n, 6n, 1n, "invalid_argument", 7n, 1n]);
-  await assert.rejects(connect(t, [node], { clusterId: "x" }).space("conv").alloc("a"), { kind: "unsupported" });
+test("a node that is too old is refused", async (t) => {
+  const node = await mockNode(t, (_, response) => answer(response, problem(400, "invalid_argument", "unknown field")));
+  const refusal = { kind: "unsupported", message: /upgrade the cluster/ };
+  await assert.rejects(connect(t, [node]).space("conv").alloc("a"), refusal);
+  assert.equal(node.requests.length, 1);
+});
+
+test("a client with a cluster ID takes no number from a node that does not confirm it", async (t) => {
+  const node = await mockNode(t);
+  assert.equal((await connect(t, [node]).space("conv").alloc("a")).first, 1n);
+  const refusal = { kind: "unsupported", message: /does not confirm the cluster ID/ };
+  await assert.rejects(connect(t, [node], { clusterId: "x" }).space("conv").alloc("a"), refusal);
 });
 
 test("the client refuses a new cluster ID whether or not it was given one", async (t) => {

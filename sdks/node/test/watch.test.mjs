@@ -94,14 +94,11 @@ test("a dropped space ends its calls and its watched keys with the node's reason
   assert.equal(node.requests.length, 3);
 });
 
-test("a node of 0.4.0 is watched by GET, and left when it reports a problem", async (t) => {
-  const node = await mockNode(t, ({ body }, response, n) => {
-    if (body.keys) reply(response, problem(404, "not_found"));
-    else response.write(n === 2 ? failed("a&b", problem(503, "unavailable")) : event("a&b", 3));
+test("a watch fails at a node that is too old", async (t) => {
+  const node = await mockNode(t, (_, response) => {
+    reply(response, problem(404, "not_found"));
     return true;
   });
-  const conv = connect(t, [node]).space("conv");
-  assert.deepEqual(await next(conv.watch(["a&b"])), { key: "a&b", current: 3n });
-  assert.equal(node.requests[2].url, "/v1/watch?numbers=string&space=conv&key=a%26b");
-  await assert.rejects(conv.watch(Array(2000).keys()).next(), { kind: "unsupported" });
+  const refusal = { kind: "unsupported", message: /upgrade the cluster/ };
+  await assert.rejects(connect(t, [node]).space("conv").watch(["a"]).next(), refusal);
 });

@@ -28,7 +28,6 @@ class Job:
 
     lane: Lane
     entry: Entry
-    alone: bool
     failures: int = 0
     request: Request | None = None
     """The request that is carrying the job now, if any."""
@@ -149,10 +148,9 @@ class Attempt:
         body: Json = {"space": lane.space, "keys": keys}
         if lane.fields:
             body.update(lane.fields)
-        if not self._request.old:
-            congested = self._congested(self._sent_at)
-            seconds = self._node_timeout(keys, congested)
-            body["partial"], body["timeout_ms"] = True, math.ceil((min(seconds, self._time_left()) if congested else seconds) * 1000)
+        congested = self._congested(self._sent_at)
+        seconds = self._node_timeout(keys, congested)
+        body["partial"], body["timeout_ms"] = True, math.ceil((min(seconds, self._time_left()) if congested else seconds) * 1000)
         if lane.operation == "diff":
             body["last"] = numbers
         elif lane.operation == "alloc":
@@ -278,8 +276,6 @@ class Attempt:
             job.entry.attempt_failed(self._request.in_doubt)
             if isinstance(reply, RetryableError):
                 job.entry.cause = str(reply)
-            elif isinstance(reply, RefusedError) and self._request.old and len(self._jobs) > 1:
-                job.alone = True  # an old node refuses the whole request for one bad key
             elif isinstance(reply, RefusedError):
                 _refuse(job.entry, reply)
         if isinstance(reply, RetryableError):

@@ -45,7 +45,7 @@ class _Queue:
         self.requests = 0
         self.starting = False
 
-    def take(self, old_node: bool) -> tuple[list[_Line], list[Job]]:
+    def take(self) -> tuple[list[_Line], list[Job]]:
         """Removes lines, and returns them with as many of their first jobs as fit in a request."""
         lines: list[_Line] = []
         batch: list[Job] = []
@@ -60,17 +60,12 @@ class _Queue:
                 if job.lane != self.lane:
                     break
                 size += 6 * (len(entry.key) + len(entry.request_id)) + 30  # as if every character were escaped
-                if batch and (size > BYTES_MAX or len(batch) == KEYS_MAX or not self._may_share(batch[0], job, old_node)):
+                if batch and (size > BYTES_MAX or len(batch) == KEYS_MAX or self.lane.path):
                     if len(batch) == taken_before:
                         self.ready.appendleft(lines.pop())
                     return lines, batch
                 batch.append(job)
         return lines, batch
-
-    def _may_share(self, first: Job, job: Job, old_node: bool) -> bool:
-        if first.alone or job.alone:
-            return False
-        return not old_node or self.lane.operation != "alloc" or first.entry.number == job.entry.number
 
 
 class Coalescer:
@@ -91,7 +86,7 @@ class Coalescer:
     def submit(self, lane: Lane, entry: Entry) -> None:
         # A key's writes share a line, and reads do not wait for them. ID calls share nothing.
         name = entry if lane.path else ("alloc" if lane.operation == "advance" else lane.operation, lane.space, entry.key)
-        line, job = self._lines.get(name), Job(lane, entry, bool(lane.path))
+        line, job = self._lines.get(name), Job(lane, entry)
         if line:
             line.jobs.append(job)
             if line.jobs[0].set_down:  # The line is backing off, and the call's other keys must not wait for it.
@@ -147,7 +142,7 @@ class Coalescer:
         _, state, choice, node, _ = queue.route
         if not (node and node.reachable) or queue.detour or state.down:
             node = choice.pick(monotonic(), state.down) if choice else self._transport.nodes.current
-        lines, batch = queue.take(node.old)
+        lines, batch = queue.take()
         self._schedule(queue)
         if not batch:
             self._release(queue, lines, [])

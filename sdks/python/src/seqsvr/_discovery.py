@@ -8,7 +8,7 @@ from functools import partial
 from ._clock import monotonic
 from ._errors import SeqsvrError
 from ._nodes import Node
-from ._request import BACKGROUND_TIMEOUT, BACKGROUND_WAITS, OldNodeError, Request, RetryableError, background_request
+from ._request import BACKGROUND_TIMEOUT, BACKGROUND_WAITS, Request, RetryableError, background_request
 from ._router import Router
 from ._tasks import Work, spawn
 from ._transport import Transport
@@ -20,7 +20,7 @@ POLL_PAUSE_MAX = 30.0
 CHECK_PAUSE_MAX = 2.0
 CHECK_PATH = "/v1/ids/segment/1"  # every user may parse an ID, so this shows that the node accepts the credentials
 
-_FAILURES = (OldNodeError, RetryableError, SeqsvrError)
+_FAILURES = (RetryableError, SeqsvrError)
 
 
 class Discovery:

@@ -17,8 +17,6 @@ from ._errors import RefusedError
 # How long a failed node is avoided, in seconds. One that answered may only be waiting for an election.
 AVOID_SILENT = 10.0
 AVOID_ANSWERED = 1.0
-# How long a node is taken to run 0.4.0 or earlier before it is asked again.
-OLD_FOR = 60.0
 
 
 class Node:
@@ -41,7 +39,6 @@ class Node:
         self.authority = header_value("a URL", parts.netloc)
         self.prefix = header_value("a URL", parts.path).rstrip("/").replace(" ", "%20")
         self.avoid_until = 0.0
-        self.old_until = 0.0
         self.proven = False
         """Whether the node has served a request since the client last moved to it from another node."""
         self.seed = seed
@@ -57,10 +54,6 @@ class Node:
         self.closes_connections = False
         """Whether the peer, such as a simple proxy, has closed a connection after its first reply."""
         self.refusal: RefusedError | None = None
-
-    @property
-    def old(self) -> bool:
-        return monotonic() < self.old_until
 
 
 @dataclass

@@ -22,10 +22,6 @@ class RetryableError(Exception):
         self.problem = problem or {"status": 0}
 
 
-class OldNodeError(Exception):
-    """The node runs 0.4.0 or earlier, and has done nothing. Repeat the request in the older form."""
-
-
 class Request:
     """The defaults are attributes of the class, because most requests change few of them."""
 
@@ -68,7 +64,6 @@ class Request:
         self.timeout = timeout
         self.quiet_since = monotonic()
         """When the request began or was written, or when its stream last brought data."""
-        self.old = self.quiet_since < node.old_until
         self.routes = []
 
 

@@ -8,14 +8,13 @@ import math
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
-from urllib.parse import quote, urlencode
+from urllib.parse import quote
 
 from ._backend import Sink
 from ._clock import monotonic
 from ._config import log
-from ._errors import RefusedError
 from ._nodes import AVOID_ANSWERED, backoff
-from ._request import OldNodeError, Request, RetryableError, describe, retryable
+from ._request import Request, RetryableError, retryable
 from ._transport import Transport
 from ._turns import Turns
 from ._wire import Json
@@ -24,9 +23,6 @@ WARN_EVERY = 30  # consecutive failures of a watch, which has no other way to re
 SETTLING_TIME = 1.0  # how long the first values may take after the stream's first bytes
 LARGE_STREAM_KEYS = 512  # a stream with more keys waits for its turn to start; that of a join does not
 NO_POSITION = "new"
-# An old node has a heartbeat every second, and takes the keys of a watch only in the URL.
-OLD_HEARTBEAT = 1.0
-OLD_URL_MAX = 12_000
 
 
 class Owner(NamedTuple):
@@ -67,7 +63,6 @@ class EventStream:
         self._events = 0
         self._first_heard_at = math.inf
         self._failures = 0
-        self._old = False
         self._task = asyncio.create_task(self._run())
         self._task.add_done_callback(self._ended)
 
@@ -134,8 +129,6 @@ class EventStream:
                 await self._transport.stream(request, partial(self._receive, request))
                 if self.keys:
                     self._transport.avoid(request, AVOID_ANSWERED)
-            except OldNodeError:
-                continue
             except RetryableError as error:
                 level = logging.WARNING if self._failures % WARN_EVERY == WARN_EVERY - 1 else logging.DEBUG
                 log.log(level, "reconnecting a watch of space %s: %s", self._space, error)
@@ -160,16 +153,10 @@ class EventStream:
         """Allows the node enough time between heartbeats."""
         nodes, keys = self._transport.nodes, list(self.keys)
         node, timeout = nodes.current, nodes.attempt_timeout(self._failures, "watch")
-        self._old = node.old
-        if not self._old:
-            heartbeat_ms = min(1000, max(100, round(timeout * 1000 * 5 / 14)))
-            body = {"partial": True, "space": self._space, "keys": keys, "heartbeat_ms": heartbeat_ms}
-            path = f"/v1/watch?numbers=number&handover=true&resume={quote(self._position, safe=':,=')}"
-            return Request(node, path, lambda: body, max(timeout, heartbeat_ms * 14 / 5 / 1000))
-        path = "/v1/watch?" + urlencode({"space": self._space, "key": keys}, doseq=True)
-        if len(path) > OLD_URL_MAX:
-            raise RefusedError("unsupported", f"{node.url} cannot watch so many keys: upgrade it to a release after 0.4.0")
-        return Request(node, path, dict, timeout + OLD_HEARTBEAT)
+        heartbeat_ms = min(1000, max(100, round(timeout * 1000 * 5 / 14)))
+        body = {"partial": True, "space": self._space, "keys": keys, "heartbeat_ms": heartbeat_ms}
+        path = f"/v1/watch?numbers=number&handover=true&resume={quote(self._position, safe=':,=')}"
+        return Request(node, path, lambda: body, max(timeout, heartbeat_ms * 14 / 5 / 1000))
 
     def _receive(self, request: Request, events: list[Json]) -> None:
         self._first_heard_at = min(self._first_heard_at, monotonic())
@@ -189,7 +176,5 @@ class EventStream:
                 self._failures = 0
                 self._stop_awaiting(event["key"])
                 self._sink.receive(event)
-            elif self._old:  # unlike a newer node, it keeps the stream open when it is cut off
-                raise ConnectionError(describe(problem))
             elif problem["kind"] == "busy":
                 self._owner.at_limit(problem["detail"])

@@ -10,10 +10,10 @@ from ._clock import monotonic
 from ._config import Credentials, header_value
 from ._connection import COMMON_HEADERS, Connection
 from ._errors import RefusedError, invalid
-from ._nodes import AVOID_ANSWERED, AVOID_SILENT, OLD_FOR, Node, Nodes
+from ._nodes import AVOID_ANSWERED, AVOID_SILENT, Node, Nodes
 from ._pool import Pool
 from ._reply import MalformedError
-from ._request import OldNodeError, Request, RetryableError, background_request, blameless, describe, problem_of, refusal, retryable
+from ._request import Request, RetryableError, background_request, blameless, describe, problem_of, refusal, retryable
 from ._tasks import spawn
 from ._timing import node_time
 from ._wire import Json
@@ -30,7 +30,7 @@ _decode = json.JSONDecoder().decode
 class Transport:
     """Holds the connections of one event loop.
 
-    A request fails with RefusedError, RetryableError or OldNodeError, and updates the choice of node.
+    A request fails with RefusedError or RetryableError, and updates the choice of node.
     It needs a task only while it connects, because a task would add a turn of the loop on each side of the request.
     """
 
@@ -99,10 +99,8 @@ class Transport:
             if self.nodes.other_cluster:
                 self.suspect_seeds()  # The next vote may find that the addresses have been corrected.
                 raise self.nodes.wrong_cluster()
-            if request.old and self.nodes.pinned:
-                raise self._cannot_check(request)
             headers = self._headers(node)
-        except (RefusedError, RetryableError) as error:
+        except RefusedError as error:
             done(error)
             return
         except KeyboardInterrupt:  # The application may run the loop again, and the request must not hold its keys then.
@@ -299,9 +297,8 @@ class Transport:
     def _rejected(self, request: Request, connection: Connection, status: int, problem: Json, cluster_id: str) -> Exception:
         node = request.node
         unknown = "unknown field" in problem["detail"] or problem["detail"] == "there is no POST /v1/watch"
-        if unknown and not cluster_id and not request.old:
-            node.old_until = monotonic() + OLD_FOR
-            return OldNodeError()
+        if unknown and not cluster_id:
+            return RefusedError("unsupported", f"{node.url} is too old for this SDK: upgrade the cluster")
         if status == 401 and not node.seed:
             status = 421  # A new token may not have reached this node's Set yet, so the seeds decide.
         if not retryable(status):
@@ -315,7 +312,7 @@ class Transport:
 
     def _cannot_check(self, request: Request) -> RetryableError:
         node = request.node
-        message = f"{node.url} cannot check the cluster ID: upgrade it to a release after 0.4.0"
+        message = f"{node.url} does not confirm the cluster ID: upgrade it, or make the proxy pass on the header Seqsvr-Cluster-Id"
         self.avoid(request, AVOID_SILENT)
         self.nodes.unusable(node, RefusedError("unsupported", message))
         return RetryableError(message)

@@ -34,7 +34,6 @@ final class Attempt {
     private final Cluster cluster;
     private final Router.Route route;
     private final Cluster.Node node;
-    private final boolean old;
     private final List<Job> jobs;
     /** Whether the request could hold no more keys. */
     private final boolean full;
@@ -65,10 +64,9 @@ final class Attempt {
         } else {
             node = route.choice() == null ? cluster.current() : route.choice().pick(Threads.now(), down);
         }
-        old = node.isOld();
     }
 
-    /** Returns a value or a Failure for each job, or nothing if the jobs must be sent again in another form. */
+    /** Returns a value or a Failure for each job. */
     List<Object> send() {
         window = jobs.isEmpty() ? null : route.windowOf(jobs.get(0).entry.operation);
         long now = Threads.now();
@@ -80,10 +78,6 @@ final class Attempt {
             return List.of();
         }
         head = jobs.get(0).entry;
-        if (old && !countsAreEqual()) {
-            jobs.forEach(Job::groupByCount);
-            return List.of();
-        }
         int failures = 0;
         for (Job job : jobs) {
             job.entry.beginAttempt(node.name);
@@ -103,16 +97,7 @@ final class Attempt {
             return outcomes;
         } catch (Failure failure) {
             observe(List.of(failure));
-            // One key can make a node of 0.4.0 refuse the whole request. Halving finds that key.
-            boolean split = jobs.size() > 1 && (failure.status == 400 || failure.status == 403);
-            if (isOverdue() || !split && failure != Failure.OLD_NODE) {
-                return Collections.nCopies(jobs.size(), failure);
-            }
-            for (Job job : jobs) {
-                job.entry.attemptFailed(failure, node.url.getAuthority());
-                job.limit = split ? (jobs.size() + 1) / 2 : job.limit;
-            }
-            return List.of();
+            return Collections.nCopies(jobs.size(), failure);
         } finally {
             if (!isOverdue()) {
                 jobs.forEach(job -> job.connection = null);
@@ -325,10 +310,8 @@ final class Attempt {
         }
         body.put("space", head.space);
         body.put("keys", column(entry -> entry.args.key()));
-        if (!old) {
-            body.put("partial", true);
-            body.put("timeout_ms", Math.min(nodeTimeout(), timeLeft()));
-        }
+        body.put("partial", true);
+        body.put("timeout_ms", Math.min(nodeTimeout(), timeLeft()));
         if (head.operation == Operation.ALLOC) {
             body.put("request_ids", column(Entry::requestId));
             if (countsAreEqual()) {

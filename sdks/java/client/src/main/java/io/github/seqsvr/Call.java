@@ -232,7 +232,8 @@ final class Call<T> {
             attempts = Math.max(attempts, entry.attempts());
         }
         Optional<SeqsvrException> error = results.stream().map(Result::error).filter(Objects::nonNull).findFirst();
-        CallEvent event = last == null ? new CallEvent(operation.text, space, keys.size(), duration, attempts, error)
+        CallEvent event = last == null
+                ? new CallEvent(operation.text, space, keys.size(), duration, attempts, error, "", duration, Duration.ZERO)
                 : new CallEvent(operation.text, space, keys.size(), duration, attempts, error, last.node(),
                         Duration.ofNanos(last.queuedNanos(started, now)), Duration.ofNanos(last.nodeNanos()));
         try {

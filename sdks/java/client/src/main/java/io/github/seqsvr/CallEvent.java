@@ -16,10 +16,4 @@ import java.util.Optional;
  * @param nodeTime the time that this node reported in its last reply for the key, or zero. Nodes report 10 ms or more.
  */
 public record CallEvent(String operation, String space, int keys, Duration duration, int attempts,
-        Optional<SeqsvrException> error, String node, Duration queued, Duration nodeTime) {
-
-    /** Makes the event of a call that has sent nothing. */
-    public CallEvent(String operation, String space, int keys, Duration duration, int attempts, Optional<SeqsvrException> error) {
-        this(operation, space, keys, duration, attempts, error, "", duration, Duration.ZERO);
-    }
-}
+        Optional<SeqsvrException> error, String node, Duration queued, Duration nodeTime) {}

@@ -54,7 +54,6 @@ final class Cluster {
         final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
         private final String prefix;
         private final Addresses addresses;
-        private volatile long oldUntil = Long.MIN_VALUE;
         private long avoidUntil = Long.MIN_VALUE;
         /** Whether the node's latest answer shows that it cannot check the cluster ID. */
         private boolean unchecked;
@@ -70,11 +69,6 @@ final class Cluster {
             name = url.getHost() + ":" + port;
             prefix = url.getPath().replaceAll("/+$", "");
             addresses = new Addresses(url.getHost());
-        }
-
-        /** Tells whether the node was recently found to run 0.4.0, which rejects the newer request fields. */
-        boolean isOld() {
-            return Threads.now() < oldUntil;
         }
     }
 
@@ -327,7 +321,6 @@ final class Cluster {
 
     /** Returns the body of a successful reply. {@code onHints} runs for any reply. */
     String send(Node node, Request request, Consumer<Hints> onHints) throws Failure {
-        boolean wasOld = node.isOld();
         refuseIfWrongCluster();
         String head = head(node, request);
         Connection connection = null;
@@ -376,7 +369,7 @@ final class Cluster {
                 seedCheck.suspect(Threads.now());
             }
             if (status != 200) {
-                throw classify(node, wasOld, request, Failure.ofReply(status, text), replyId);
+                throw classify(node, request, Failure.ofReply(status, text), replyId);
             }
             return text;
         } catch (SocketTimeoutException e) {
@@ -572,7 +565,7 @@ final class Cluster {
         }
     }
 
-    private synchronized Failure classify(Node node, boolean wasOld, Request request, Failure failure, String replyId) {
+    private synchronized Failure classify(Node node, Request request, Failure failure, String replyId) {
         if (failure.kind.equals("wrong_cluster")) {
             return failure;
         }
@@ -581,19 +574,17 @@ final class Cluster {
         }
         boolean lacksRoute = request.stream != null && failure.kind.equals("not_found");
         boolean lacksField = failure.status == 400 && failure.getMessage().contains("unknown field");
-        if (!wasOld && replyId.isEmpty() && (lacksRoute || lacksField)) {
-            if (pinned) {
-                return unchecked(node);
-            }
-            node.oldUntil = Threads.now() + 60_000;
-            return Failure.OLD_NODE;
+        if (replyId.isEmpty() && (lacksRoute || lacksField)) {
+            String message = node.url.getAuthority() + " is too old for this SDK: upgrade the cluster";
+            return new Failure("unsupported", message, 400, false);
         }
         node.unchecked = false;
         return failure;
     }
 
     private Failure unchecked(Node node) {
-        String message = node.url.getAuthority() + " cannot check the cluster ID: upgrade it to a release after 0.4.0";
+        String message = node.url.getAuthority()
+                + " does not confirm the cluster ID: upgrade it, or make the proxy pass on the header Seqsvr-Cluster-Id";
         node.unchecked = true;
         return new Failure("unsupported", message, seeds.stream().allMatch(seed -> seed.unchecked) ? 409 : 421, false);
     }

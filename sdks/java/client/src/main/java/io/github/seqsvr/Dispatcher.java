@@ -21,6 +21,8 @@ import java.util.concurrent.ThreadLocalRandom;
  * <p>The monitor guards the lines, lanes and crews. A job belongs to the thread that holds its line.
  */
 final class Dispatcher implements Backend {
+    /** The most keys in a request. */
+    private static final int MAX_KEYS = 1000;
     private static final int REQUESTS_PER_SET = 32;
     private static final int REQUESTS_PER_LANE = 2;
     private static final int FEW_KEYS = 8;
@@ -30,7 +32,7 @@ final class Dispatcher implements Backend {
     private record LineName(Operation operation, String space, String key) {}
 
     /** Retries and large calls have their own lanes, so that they do not hold up the other keys. */
-    private record LaneName(Router.Route route, Job.Group group, int limit, boolean retry, boolean detour, boolean large) {}
+    private record LaneName(Router.Route route, Job.Group group, boolean retry, boolean detour, boolean large) {}
 
     /** The threads that send the requests of one Set. */
     static final class Crew {
@@ -56,7 +58,7 @@ final class Dispatcher implements Backend {
          * into two groups for good and double the servers' work, so it starts only if it is full.
          */
         boolean canSend() {
-            return !ready.isEmpty() && requests < REQUESTS_PER_LANE && (keysInFlight < FEW_KEYS || ready.size() >= name.limit);
+            return !ready.isEmpty() && requests < REQUESTS_PER_LANE && (keysInFlight < FEW_KEYS || ready.size() >= MAX_KEYS);
         }
     }
 
@@ -124,7 +126,7 @@ final class Dispatcher implements Backend {
         boolean stale = entry.permit.generation != router().generation();
         Router.Route route = stale ? router().lookup(entry.space, entry.args.key()) : entry.route;
         boolean large = head.failures == 0 && entry.permit.routes.length > Window.LARGE_CALL;
-        LaneName name = new LaneName(route, head.group, head.limit, head.failures > 0, head.detour, large);
+        LaneName name = new LaneName(route, head.group, head.failures > 0, head.detour, large);
         Lane lane = lanes.computeIfAbsent(name, Lane::new);
         lane.ready.add(line);
         schedule(lane);
@@ -202,7 +204,7 @@ final class Dispatcher implements Backend {
     }
 
     private static boolean canGrow(Batch batch, int bytes) {
-        return batch.jobs.size() < batch.lane.name.limit && bytes < Cluster.MAX_KEY_LIST_BYTES;
+        return batch.jobs.size() < MAX_KEYS && bytes < Cluster.MAX_KEY_LIST_BYTES;
     }
 
     private static Job firstRetry(Line line) {

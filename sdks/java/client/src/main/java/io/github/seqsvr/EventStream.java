@@ -4,7 +4,6 @@ import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.io.OutputStream;
 import java.net.ProtocolException;
-import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
 import java.util.Collections;
 import java.util.LinkedHashSet;
@@ -17,7 +16,6 @@ import java.util.concurrent.atomic.AtomicReference;
 
 /** Keeps one stream open, on one node after another, and reads the bytes that are written to it as events. */
 final class EventStream extends OutputStream implements Runnable {
-    private static final int MAX_OLD_PATH_BYTES = 12_000;
     /** No event of a node comes near this size. */
     private static final int MAX_LINE_BYTES = 1024 * 1024;
     /** A watch retries forever, so a wrong address or CA would otherwise go unnoticed. */
@@ -56,7 +54,6 @@ final class EventStream extends OutputStream implements Runnable {
     private boolean leaving;
     /** Every key's changes up to here have arrived, so the next connection needs only the later ones. */
     private String position;
-    private boolean old;
     private int failures;
     /** The time of the cluster's latest restore, as the present connection gives it. */
     private long restored;
@@ -112,7 +109,7 @@ final class EventStream extends OutputStream implements Runnable {
                 if (leaving) {
                     return;
                 }
-                if (failure == Failure.OLD_NODE || stopped || keys.isEmpty()) {
+                if (stopped || keys.isEmpty()) {
                     continue;
                 }
                 if (!failure.retryable()) {
@@ -204,11 +201,10 @@ final class EventStream extends OutputStream implements Runnable {
     /** Reads a stream until it ends, and returns the reason. */
     private Failure read(Cluster.Node node, List<String> wanted) {
         connectedTo = node;
-        old = node.isOld();
         connection = null;
         line.reset();
         try {
-            cluster.send(node, request(node, wanted),
+            cluster.send(node, request(wanted),
                     hints -> restored = Long.parseLong("0" + connection.header("seqsvr-restored")));
             return new Failure("unavailable", "the node ended the stream", 503, false);
         } catch (Failure failure) {
@@ -216,22 +212,12 @@ final class EventStream extends OutputStream implements Runnable {
         }
     }
 
-    private Cluster.Request request(Cluster.Node node, List<String> wanted) throws Failure {
+    private Cluster.Request request(List<String> wanted) {
         int timeout = cluster.attemptTimeout(failures, "watch");
-        if (!old) {
-            long heartbeat = Math.min(1000, Math.max(100, timeout * 5L / 14));
-            Map<String, Object> body = Map.of("space", space, "keys", wanted, "partial", true, "heartbeat_ms", heartbeat);
-            String path = "/v1/watch?numbers=number&handover=true&resume=" + position;
-            return new Cluster.Request("POST", path, () -> Json.write(body), timeout, () -> false, this, this::use);
-        }
-        StringBuilder path = new StringBuilder("/v1/watch?space=").append(URLEncoder.encode(space, StandardCharsets.UTF_8));
-        wanted.forEach(key -> path.append("&key=").append(URLEncoder.encode(key, StandardCharsets.UTF_8)));
-        if (path.length() > MAX_OLD_PATH_BYTES) {
-            String message = node.url.getAuthority() + " cannot watch this many keys: upgrade it to a release after 0.4.0";
-            throw new Failure("unsupported", message, 400, false);
-        }
-        // Its heartbeat comes only once a second.
-        return new Cluster.Request("GET", path.toString(), () -> "", timeout + 1000, () -> false, this, this::use);
+        long heartbeat = Math.min(1000, Math.max(100, timeout * 5L / 14));
+        Map<String, Object> body = Map.of("space", space, "keys", wanted, "partial", true, "heartbeat_ms", heartbeat);
+        String path = "/v1/watch?numbers=number&handover=true&resume=" + position;
+        return new Cluster.Request("POST", path, () -> Json.write(body), timeout, () -> false, this, this::use);
     }
 
     private void handle(Json event) throws IOException {
@@ -257,8 +243,6 @@ final class EventStream extends OutputStream implements Runnable {
         Failure failure = Failure.of(event.object("error"));
         if (!failure.retryable()) {
             watch.drop(event.text("key"), failure.refusal());
-        } else if (old) {
-            throw new IOException(failure); // a node of 0.4.0 keeps the stream open when it is cut off from the cluster
         } else if ("busy".equals(failure.kind)) {
             feed.warnOfLimit(failure.getMessage());
         }

@@ -7,9 +7,6 @@ import javax.net.ssl.SSLException;
 
 /** Why an attempt failed, for the whole request or for one key. */
 final class Failure extends Exception {
-    /** The node runs 0.4.0 and has done nothing. The request can be sent again at once, in the old form. */
-    static final Failure OLD_NODE = new Failure("unsupported", "the node runs release 0.4.0", 0, false);
-
     private static final long serialVersionUID = 1;
 
     final String kind;

@@ -2,20 +2,15 @@ package io.github.seqsvr;
 
 /** An entry, with what its earlier attempts have shown about how to send it. */
 final class Job {
-    private static final int MAX_KEYS = 1000;
-
     /**
      * Jobs can share a request if their groups are equal.
      *
      * @param shared the fields that the keys of a request have in common
-     * @param count 0 unless the job is kept apart from other counts, as nodes of 0.4.0 require
      */
-    record Group(Operation operation, String space, Object shared, int count) {}
+    record Group(Operation operation, String space, Object shared) {}
 
     final Entry entry;
-    Group group;
-    /** The most keys in this job's next request. */
-    int limit = MAX_KEYS;
+    final Group group;
     int failures;
     /** Whether a node has reported that it could not serve this very key in time. */
     boolean slow;
@@ -35,11 +30,7 @@ final class Job {
     Job(Entry entry) {
         this.entry = entry;
         // An ID call equals no other.
-        group = new Group(entry.operation, entry.space, entry.operation.hasKeys() ? entry.args.shared() : entry, 0);
-    }
-
-    void groupByCount() {
-        group = new Group(group.operation, group.space, group.shared, entry.args.count());
+        group = new Group(entry.operation, entry.space, entry.operation.hasKeys() ? entry.args.shared() : entry);
     }
 
     /** Returns an upper bound of the bytes that the job adds to a body: an escaped character takes six. */

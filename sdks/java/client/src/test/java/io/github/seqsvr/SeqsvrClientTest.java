@@ -143,19 +143,17 @@ class SeqsvrClientTest {
     }
 
     @Test
-    void aNodeOf040GetsOldRequests() throws Exception {
-        MockNode.Interceptor old = request -> {
-            if (request.body().has("partial") || request.body().has("counts") || request.body().has("timeout_ms")) {
-                return request.refuse(400, "unknown field");
-            }
-            return request.keys().contains("bad") && request.refuse(400, "invalid_argument");
-        };
-        try (MockNode node = new MockNode(old)) {
-            AsyncSpace conv = node.space().async();
-            CompletableFuture<Allocation> five = conv.alloc("a", 5, null);
-            var results = conv.allocMany(List.of("a", "b", "bad", "a", "c")).join();
-            assertEquals(List.of(6L, 1L, "invalid_argument", 7L, 1L), firsts(results));
-            assertEquals(5, five.join().last());
+    void aNodeThatIsTooOldIsRefused() throws Exception {
+        try (MockNode node = new MockNode(request -> request.refuse(400, "unknown field"))) {
+            assertEquals("unsupported", errorOf(node.space().async().alloc("a")).kind());
+            assertEquals(1, node.requests.size());
+        }
+    }
+
+    @Test
+    void aClientWithAClusterIdTakesNoNumberFromANodeThatDoesNotConfirmIt() throws Exception {
+        try (MockNode node = new MockNode(request -> false)) {
+            assertEquals(1, node.space().alloc("a").first());
             assertEquals("unsupported", errorOf(node.space(node.options().clusterId("x")).async().alloc("a")).kind());
         }
     }

@@ -74,7 +74,8 @@ class TimingTest {
             String unsent = assertThrows(UnavailableException.class, () -> hasty.alloc("a")).getMessage();
             assertTrue(unsent.matches(".* within 20 ms \\(\\d+ ms in the client's queue; nothing was sent\\)"), unsent);
             CallEvent event = events.get(1);
-            assertEquals(new CallEvent("alloc", "conv", 1, event.duration(), 0, event.error()), event);
+            Duration took = event.duration();
+            assertEquals(new CallEvent("alloc", "conv", 1, took, 0, event.error(), "", took, Duration.ZERO), event);
         }
     }
 
@@ -95,7 +96,8 @@ class TimingTest {
 
     @Test
     void theConstructorOfEarlierReleasesDescribesACallThatSentNothing() {
-        CallEvent event = new CallEvent("alloc", "conv", 1, Duration.ofSeconds(1), 0, Optional.empty());
+        CallEvent event = new CallEvent("alloc", "conv", 1, Duration.ofSeconds(1), 0, Optional.empty(),
+                "", Duration.ofSeconds(1), Duration.ZERO);
         assertEquals(List.of("", event.duration(), Duration.ZERO), List.of(event.node(), event.queued(), event.nodeTime()));
     }
 }

@@ -152,16 +152,10 @@ class WatchTest {
     }
 
     @Test
-    void aNodeOf040IsWatchedByGetAndLeftWhenItReportsAProblem() throws Exception {
-        MockNode.Interceptor old = request -> request.text().isEmpty()
-                ? request.stream(200, request.n() == 2 ? failed("a&b", 503, "unavailable") : event("a&b", 3))
-                : request.refuse(404, "not_found");
-        try (MockNode node = new MockNode(old)) {
-            Space conv = node.space(node.options().attemptTimeout(Duration.ofHours(1)));
-            assertEquals(3, conv.watch(List.of("a&b")).iterator().next().get());
-            assertEquals("/v1/watch?space=conv&key=a%26b", node.requests.get(2).exchange().getRequestURI().toString());
-            Watch large = conv.watch(IntStream.range(0, 2000).mapToObj(String::valueOf).toList());
-            assertEquals("unsupported", assertThrows(RefusedException.class, () -> large.iterator().next()).kind());
+    void aWatchFailsAtANodeThatIsTooOld() throws Exception {
+        try (MockNode node = new MockNode(request -> request.refuse(404, "not_found"))) {
+            Watch watch = node.space().watch(List.of("a"));
+            assertEquals("unsupported", assertThrows(RefusedException.class, () -> watch.iterator().next()).kind());
         }
     }
 }
