@@ -75,7 +75,7 @@ func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 			close(stop)
 			wg.Wait()
 		}},
-		{"never reopen a closing section", Bugs{ReopenClosing: true, NoParcels: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
+		{"never reopen a closing section", Bugs{ReopenClosing: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
 			for range 57 {
 				l.allocFromAny(uid(1), a)
 			}
@@ -96,20 +96,25 @@ func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 				l.allocFromAny(uid(1), b)
 			}
 		}},
-		{"forget a key only after its acknowledged hand-back", Bugs{ForgetBeforeAck: true, NoParcels: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
+		{"forget a key only after its acknowledged hand-back", Bugs{ForgetBeforeAck: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
 			for range 57 {
 				l.allocFromAny(uid(1), a)
 			}
 			a.net.Fates(storetest.LoseRequest)
 			r.store.Move("b1", 0)
+			time.Sleep(8 * time.Millisecond) // before the retry
+			a.Kill()
+			r.boot("a1")
 			settle()
 			for range 20 {
 				l.allocFromAny(uid(1), b)
 			}
 		}},
-		{"issue nothing from the list of keys", Bugs{WarmWithoutRaise: true, NoParcels: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
+		{"issue nothing from the list of keys", Bugs{WarmWithoutRaise: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
 			l.allocFromAny(uid(1), a)
-			r.store.Move("b1", 0)
+			r.store.Expire("a1")
+			r.store.Assign("b1")
+			r.store.Held("b1", uid(1))
 			settle()
 			l.allocFromAny(uid(1), b)
 		}},
@@ -118,7 +123,7 @@ func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 		for _, broken := range []bool{false, true} {
 			l := &duplicateCounter{}
 			inRig(t, storetest.Config{}, func(r *rig) {
-				bugs := Bugs{NoParcels: sc.bugs.NoParcels}
+				var bugs Bugs
 				if broken {
 					bugs = sc.bugs
 				}

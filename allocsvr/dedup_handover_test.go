@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -97,11 +98,14 @@ func TestStopThatOutlastsItsTimeoutKeepsAllRequestIDs(t *testing.T) {
 }
 
 func stopWithSlowTransfers(t *testing.T, deadline time.Duration, wantCaches uint64) {
+	testenv.Slow(t)
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := r.boot("a1", withoutParcels, func(c *Config) { c.StopTimeout = 10 * time.Second }), r.boot("b1")
+		a, b := r.boot("a1", func(c *Config) { c.StopTimeout = 10 * time.Second }), r.boot("b1")
 		r.store.Assign("a1")
 		settle()
-		// Create so many request IDs that each of the 8 sections is sent in a separate message.
+		// Create so many keys that each of the 8 sections is a group of its own, and so many request IDs
+		// that their transfer can be skipped.
+		touchAll(t, a, 8*32<<10, func(i uint64) uint64 { return 64*terms.BlockSize + i }, 1)
 		for block := range uint64(64) {
 			q := &seqpb.AllocRequest{Space: "uid"}
 			for i := range uint64(terms.BlockSize) {

@@ -323,7 +323,7 @@ func TestRestartedProcessFreesKeysThatMigratedAway(t *testing.T) {
 func TestConcurrentDrainAndMigrationSkipNoNumbers(t *testing.T) {
 	for _, first := range []string{"drain", "freeze"} {
 		inRig(t, storetest.Config{}, func(r *rig) {
-			a, b := bootPair(r, withoutParcels, noPeerTransfer)
+			a, b := bootPair(r)
 			for i, k := range keyPerSection() {
 				a.take(t, k, uint32(i+1))
 			}
@@ -342,7 +342,9 @@ func TestConcurrentDrainAndMigrationSkipNoNumbers(t *testing.T) {
 				t.Fatalf("%s first: not vacated", first)
 			}
 			for i, k := range keyPerSection() {
-				wantReleased(t, r, k, terms.Seq(i+1))
+				if k.Position() <= migratingRange.Last { // The other keys keep their reservations.
+					wantReleased(t, r, k, terms.Seq(i+1))
+				}
 			}
 			p.Thaw()
 			for i, k := range keyPerSection() {

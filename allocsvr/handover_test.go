@@ -8,6 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
@@ -22,10 +23,6 @@ func bootPair(r *rig, change ...func(*Config)) (a, b *node) {
 	return a, b
 }
 
-// noPeerTransfer disables direct messages between nodes. Without them, a new owner reserves no
-// ranges in advance, so tests can inspect what the old owner left in the stores.
-func noPeerTransfer(c *Config) { c.DialPeer = nil }
-
 var allSections = []terms.Section{0, 1, 2, 3, 4, 5, 6, 7}
 
 // keyPerSection returns one key from each section of the test store.
@@ -37,19 +34,15 @@ func keyPerSection() []terms.Key {
 	return ks
 }
 
-func TestDrainWithoutParcelsSavesLastNumberOfEveryKey(t *testing.T) {
+func TestDrainHandsOverLastNumberOfEveryKey(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := bootPair(r, withoutParcels, noPeerTransfer)
+		a, b := bootPair(r)
 		for i, k := range keyPerSection() {
 			a.take(t, k, uint32(i+1))
 		}
 		r.store.Move("b1", allSections...)
 		settle()
 		for i, k := range keyPerSection() {
-			want := state.Record{Floor: terms.Seq(i + 1), Bound: terms.Seq(i + 1)}
-			if got := r.store.Record(k); got != want {
-				t.Errorf("record of %v is %+v, want %+v", k, got, want)
-			}
 			if f := a.wantFailure(t, k, seqpb.Code_CODE_NOT_OWNER); f.Owner != "b1:1" || f.Epoch != 2 {
 				t.Errorf("hint %+v, want b1 at epoch 2", f)
 			}
@@ -211,52 +204,40 @@ func TestNodeThatLostItsMemoryWaitsForOldLeaseToExpire(t *testing.T) {
 	})
 }
 
-// A process dies while it returns its keys to the stores. The stores may already have taken them
-// back, so the next process must not serve them.
+// A process dies while it sends its parcel to the stores. They may already have handed the section
+// over, so the next process must not serve them.
 func TestRestartedProcessFinishesInterruptedHandover(t *testing.T) {
 	for name, c := range map[string]struct {
-		keys  int
+		keys  uint64
 		fates []storetest.Fate
 	}{
 		"everything on its way":             {1, []storetest.Fate{storetest.Hold, storetest.LoseRequest}},
-		"one batch applied, one on its way": {5000, []storetest.Fate{storetest.Deliver, storetest.Hold, storetest.LoseRequest}},
-		"answer lost":                       {5000, []storetest.Fate{storetest.LoseReply, storetest.LoseRequest, storetest.LoseRequest}},
+		"one batch applied, one on its way": {manyBatches, []storetest.Fate{storetest.Deliver, storetest.Hold, storetest.LoseRequest}},
+		"answer lost":                       {manyBatches, []storetest.Fate{storetest.LoseReply, storetest.LoseRequest, storetest.LoseRequest}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inRig(t, storetest.Config{}, func(r *rig) {
-				a, b := bootPair(r, withoutParcels)
-				var ks []terms.Key
-				req := &seqpb.AllocRequest{Space: "uid"}
-				for i := range uint64(c.keys) {
-					u := i/256*8*256 + i%256 // All these uids are in section 0.
-					req.Uids, ks = append(req.Uids, u), append(ks, uid(u))
-				}
-				if rep, err := a.Alloc(context.Background(), req); err != nil || len(rep.Failures) > 0 {
-					t.Fatal(rep, err)
-				}
+			if c.keys > 1 {
+				testenv.Slow(t)
+			}
+			inRig(t, storetest.Config{Sections: 1}, func(r *rig) {
+				a, b := bootPair(r, resident)
+				touchAll(t, a, c.keys, everyUID, 1)
 				a.net.Fates(c.fates...)
 				r.store.Move("b1", 0)
 				time.Sleep(8 * time.Millisecond)
 				a.Kill()
-				returned := 0
-				for _, k := range ks {
-					if r.store.Record(k).Epoch == 0 {
-						returned++
-					}
+				parts := r.operations(state.OpPack)
+				if node, _ := r.store.Owner(0); node != "a1" || (c.keys > 1) != (parts > 0) {
+					t.Fatalf("owner %q, %d parts arrived: the test is not where it wants to be", node, parts)
 				}
-				if node, _ := r.store.Owner(0); node != "a1" || returned == len(ks) || c.keys > 1 && returned == 0 {
-					t.Fatalf("owner %q, %d keys returned: the test is not where it wants to be", node, returned)
-				}
-				a = r.boot("a1")
+				a = r.boot("a1", resident)
 				settle()
 				r.store.Redeliver(a.net)
 				if f := a.wantFailure(t, uid(1), seqpb.Code_CODE_NOT_OWNER); f.Owner != "b1:1" {
 					t.Errorf("hint %+v", f)
 				}
-				for i, k := range ks {
-					if i%50 == 0 {
-						b.wantNext(t, k, 2)
-					}
+				for u := uint64(0); u < c.keys; u += 50 {
+					b.wantNext(t, uid(u), 2)
 				}
 			})
 		})
@@ -458,33 +439,32 @@ func TestRejectedNodeReportsFailure(t *testing.T) {
 	})
 }
 
-// The test corrupts a key's record, so that the stores reject every attempt to hand the key over.
-// The node must give up and start a new session, which makes its keys available again.
+// miscountParcels changes the number of keys in each release, so that the stores reject it.
+func miscountParcels(c *Config) {
+	dial := c.Dial
+	c.Dial = func(addr string) (StoreConn, error) {
+		conn, err := dial(addr)
+		return interceptedConn{StoreConn: conn, execute: func(q *seqpb.ExecuteRequest) {
+			command, _ := codec.DecodeCommand(q.Batch)
+			b := command.(state.Batch)
+			for i := range b.Ops {
+				if b.Ops[i].Kind == state.OpRelease {
+					b.Ops[i].Keys++
+				}
+			}
+			q.Batch = codec.EncodeCommand(nil, b)
+		}}, err
+	}
+}
+
+// The stores reject every attempt to hand a section over. The node must give up and start a new
+// session, which makes its keys available again.
 func TestNodeStartsNewSessionIfHandoverKeepsFailing(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
-		a, _ := bootPair(r, withoutParcels)
+		a, _ := bootPair(r, miscountParcels)
 		k := uid(1)
-		a.wantNext(t, k, 1)
-		a.take(t, k, 56)
+		a.take(t, k, 57)
 		sec := k.Section(8)
-		node, epoch := r.store.Owner(sec)
-		if node != "a1" {
-			t.Fatalf("section %d is %s's", sec, node)
-		}
-		// Corrupt the record by forging a message from the owner with a wrong last number.
-		seq := terms.BatchSeq(0)
-		for _, b := range r.store.Executed() {
-			if b.Session == r.store.SessionOf("a1") {
-				seq = max(seq, b.Seq)
-			}
-		}
-		rep := r.store.Apply(state.Batch{
-			Session: r.store.SessionOf("a1"), Incarnation: 1, Seq: seq + 1,
-			Ops: []state.Op{{Kind: state.OpReturn, Key: k, Epoch: epoch, Cur: 40}},
-		})
-		if rep.Refusal != state.OK || rep.Results[0].Refusal != state.OK {
-			t.Fatalf("%+v", rep)
-		}
 		before := r.store.SessionOf("a1")
 		r.store.Move("b1", sec)
 		time.Sleep(13 * time.Second) // long enough for three failed handover attempts

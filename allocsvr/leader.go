@@ -86,7 +86,7 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 	next := &serving{cfg: &l.cfg, hub: l.hub, Table: sections.New(sections.Config{
 		ClusterID: w.ClusterId, Set: w.Set, Session: id.Session, Pass: w.Pass, Spaces: spaces, Sections: w.Sections, Addr: l.cfg.Addr,
 		Arena: l.arena, Queue: l.queue, Window: l.window, Routes: l.hub, Steps: l.cfg.stepsOf, DialPeer: l.cfg.DialPeer,
-		Resident: l.cfg.isResident, ClusterVersion: l.session.ClusterVersion, ReadGranted: l.session.ReadGranted,
+		Resident: l.cfg.isResident, ReadGranted: l.session.ReadGranted,
 		Count: &l.sectionCounters, Logger: l.log, Changed: l.notifyChange, Abandon: l.session.Abandon,
 		OutOfTime: l.outOfTime, Bugs: l.cfg.Bugs,
 	})}

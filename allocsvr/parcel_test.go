@@ -13,9 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// withoutParcels makes a node hand over its sections as it does beside nodes of earlier releases.
-func withoutParcels(c *Config) { c.Bugs.NoParcels = true }
-
 func resident(c *Config) { c.Spaces = map[string]SpaceConfig{"uid": {Resident: true}} }
 
 func everyUID(i uint64) uint64 { return i }

@@ -13,16 +13,11 @@ import (
 // Some keys migrate to another Set, but their old owner misses the confirmation and keeps them in
 // memory. These leftover keys must not block a later handover.
 func TestHandoverSucceedsAfterSomeKeysMigratedAway(t *testing.T) {
-	t.Run("packed", func(t *testing.T) { handOverAfterMigration(t, func(*Config) {}) })
-	t.Run("key by key", func(t *testing.T) { handOverAfterMigration(t, withoutParcels) })
-}
-
-func handOverAfterMigration(t *testing.T, change func(*Config)) {
 	for _, others := range []int{10, 5000} {
 		for _, crash := range []bool{true, false} {
 			t.Run(fmt.Sprintf("others=%d/crash=%t", others, crash), func(t *testing.T) {
 				inRig(t, storetest.Config{}, func(r *rig) {
-					a, b := bootPair(r, change)
+					a, b := bootPair(r)
 					a.take(t, uid(1), 57) // a key in the migrating range
 					asks := make([]Ask, others)
 					for i := range asks { // keys in the same section but outside the range
@@ -51,7 +46,7 @@ func handOverAfterMigration(t *testing.T, change func(*Config)) {
 					}
 					p.Commit(false)
 					if crash {
-						a = r.boot("a1", change)
+						a = r.boot("a1")
 					}
 					session := r.store.SessionOf("a1")
 					r.store.Move("b1", 0)

@@ -201,20 +201,12 @@ func (s *Server) ClusterVersion() uint32 { return s.session.ClusterVersion() }
 // ends, Stop shuts down anyway and returns an error. It then keeps the arena so that the next
 // process can resume from it.
 func (s *Server) Stop(ctx context.Context) error {
-	began := time.Now()
 	s.handOverWatches(ctx)
 	s.leaving.Store(true)
-	sv := s.serving.Load()
-	if sv == nil {
+	if s.serving.Load() == nil {
 		// This process never served, so keep whatever the previous process left in the arena.
 		return s.shutdown(false)
 	}
-	// A supervisor may kill the process soon after StopTimeout, so aim to finish before then.
-	planned := s.cfg.StopTimeout - time.Since(began)
-	if by, ok := ctx.Deadline(); ok {
-		planned = min(planned, time.Until(by))
-	}
-	sv.Hurry(time.Now().Add(planned - planned/4)) // Keep the last quarter for retries.
 	ctx, cancel := watchdog.WithTimeout(ctx, s.cfg.StopTimeout)
 	defer cancel()
 	s.stopping.Store(&ctx)

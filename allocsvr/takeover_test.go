@@ -115,7 +115,7 @@ func TestLostKeysThatDoNotFitAreLoadedWhenTheyAreUsed(t *testing.T) {
 type interceptedConn struct {
 	StoreConn
 	page    func() error
-	execute func()
+	execute func(*seqpb.ExecuteRequest)
 }
 
 func (c interceptedConn) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
@@ -132,11 +132,11 @@ func (c interceptedConn) CommitStream() commitstream.Stream {
 
 type interceptedStream struct {
 	commitstream.Stream
-	execute func()
+	execute func(*seqpb.ExecuteRequest)
 }
 
 func (s interceptedStream) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error)) {
-	s.execute()
+	s.execute(q)
 	s.Stream.StartExecute(q, done)
 }
 
@@ -148,7 +148,7 @@ func (r *rig) loseToIntercepted(page func() error, execute func()) *node {
 		dial := c.Dial
 		c.Dial = func(addr string) (StoreConn, error) {
 			conn, err := dial(addr)
-			return interceptedConn{conn, page, execute}, err
+			return interceptedConn{conn, page, func(*seqpb.ExecuteRequest) { execute() }}, err
 		}
 	})
 	touchAll(r.t, a, 1, everyUID, 1)

@@ -65,9 +65,6 @@ type Target struct {
 type Item struct {
 	Section terms.Section
 	Target
-	// Held lists the section's in-memory keys, so that the new owner can reserve numbers for them
-	// in advance.
-	Held []terms.Key
 	// Then is a callback that runs when the cache was delivered or its transfer was abandoned. It
 	// must not block.
 	Then func()
@@ -298,7 +295,7 @@ func (c *Carrier) request(to peer) *seqpb.TakeWindowRequest {
 // parts encodes a section's cache as chunks. It returns nil if the cache cannot be sent.
 func (c *Carrier) parts(to peer, it Item) []*seqpb.WindowPart {
 	now := uint64(time.Now().UnixMilli())
-	e, err := c.cfg.Window.Parting(it.Section, it.Held, c.cfg.Window.Now())
+	e, err := c.cfg.Window.Parting(it.Section, c.cfg.Window.Now())
 	encoded := split(e)
 	if err != nil || encoded == nil {
 		c.cfg.Logger.Warn("deduplication cache not transferred", zap.Uint32("section", uint32(it.Section)),

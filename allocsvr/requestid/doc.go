@@ -46,9 +46,7 @@
 //   - The old owner keeps a copy. If the new owner is drained before it receives the section, the
 //     section may return at the next epoch without having been served elsewhere.
 //   - Staged caches are limited to stageMax bytes and expire after keepFor.
-//   - If the section has no parcel, its key list is sent with the cache, only as a hint for the new
-//     owner to prefetch ranges.
-//   - Nothing is sent for a section that has neither keys nor a cache.
+//   - Nothing is sent for a section that has no cache.
 //
 // If the section is assigned to another node than planned, the planned node never uses its copy,
 // because the copy's epoch belongs to the other node's session and is never assigned again.

@@ -177,7 +177,7 @@ func TestInvalidCacheTransferRequestsAreRejected(t *testing.T) {
 		"unknown section": {func(q *seqpb.TakeWindowRequest) { q.Parts[0].Section = 8 }, seqpb.RefusalCode_REFUSAL_INVALID},
 		"no epoch":        {func(q *seqpb.TakeWindowRequest) { q.Parts[0].Epoch = 0 }, seqpb.RefusalCode_REFUSAL_INVALID},
 		"a part beyond":   {func(q *seqpb.TakeWindowRequest) { q.Parts[0].Part = 1 }, seqpb.RefusalCode_REFUSAL_INVALID},
-		"too many parts":  {func(q *seqpb.TakeWindowRequest) { q.Parts[0].Parts = partsLimit + 1 }, seqpb.RefusalCode_REFUSAL_INVALID},
+		"too many parts":  {func(q *seqpb.TakeWindowRequest) { q.Parts[0].Parts = partsMax + 1 }, seqpb.RefusalCode_REFUSAL_INVALID},
 		"nothing":         {func(q *seqpb.TakeWindowRequest) { q.Parts[0].Window = nil }, seqpb.RefusalCode_REFUSAL_INVALID},
 		"no since":        {func(q *seqpb.TakeWindowRequest) { q.Parts[0].Window = Export{}.Append(nil) }, seqpb.RefusalCode_REFUSAL_INVALID},
 		"a good and a bad one": {func(q *seqpb.TakeWindowRequest) {

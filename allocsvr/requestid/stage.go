@@ -18,10 +18,8 @@ const (
 	keepFor = 30 * time.Second
 	// stageMax limits the total memory of received caches that are not in use yet.
 	stageMax = 64 << 20
-	// entryBytes, keyBytes and windowBytes are the in-memory sizes of a record, a key and a
-	// stagedCache.
+	// entryBytes and windowBytes are the in-memory sizes of a record and a stagedCache.
 	entryBytes  = 48
-	keyBytes    = 24
 	windowBytes = 256
 )
 
@@ -154,7 +152,7 @@ func (s *Stage) Keep(no terms.Section, epoch terms.Epoch, e Export) {
 	s.bytes += e.bytes()
 }
 
-func (e *Export) bytes() int { return len(e.Entries)*entryBytes + len(e.Held)*keyBytes + windowBytes }
+func (e *Export) bytes() int { return len(e.Entries)*entryBytes + windowBytes }
 
 // Open removes and returns the cache received for a section that this node starts to serve in epoch
 // e. It returns false unless a complete cache was received for exactly that epoch.
@@ -180,7 +178,6 @@ func (s *Stage) Open(no terms.Section, e terms.Epoch) (_ Export, ok bool) {
 			return Export{}, false
 		}
 		all.Entries = append(all.Entries, part.Entries...)
-		all.Held = append(all.Held, part.Held...)
 	}
 	return all.shifted(w.skewMS), true
 }

@@ -12,15 +12,12 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Export is a section's deduplication cache and key list, as sent to the section's new owner.
+// Export is a section's deduplication cache, as sent to the section's new owner.
 type Export struct {
 	// Since is the time, in Unix ms, from which Entries includes every response. Since is 0 if the
 	// section has no cache.
 	Since   uint64
 	Entries []Entry
-	// Held lists the keys that the old owner had in memory, so that the new owner can prefetch
-	// their ranges. It may be incomplete.
-	Held []terms.Key
 }
 
 // Used reports whether the section has a cache worth transferring, that is, whether it has seen a
@@ -85,14 +82,12 @@ func (t *Window) export(no terms.Section, now uint64, limit int) (Export, error)
 	return e.shifted(t.records.Clock().StepMS()), nil
 }
 
-// Parting returns the data to send to a section's new owner: the list of keys and the deduplication
-// cache, if there is one. If copying the cache fails, it still returns the keys.
-func (t *Window) Parting(no terms.Section, held []terms.Key, now uint64) (e Export, err error) {
-	if t.Used(no) {
-		e, err = t.export(no, now, transferMax)
+// Parting returns the cache to send to a section's new owner. It is empty if the section has none.
+func (t *Window) Parting(no terms.Section, now uint64) (Export, error) {
+	if !t.Used(no) {
+		return Export{}, nil
 	}
-	e.Held = held
-	return e, err
+	return t.export(no, now, transferMax)
 }
 
 // Import adds the previous owner's records to a section's deduplication cache, without overwriting
@@ -141,18 +136,17 @@ const (
 	exportVersion = 3
 	exportHead    = 1 + 8 + 4 + 4
 	exportEntry   = 8 + 8 + 8 + 4 + 8 + 2
-	exportKey     = 2 + 8 + 8
 	exportTail    = 4
 )
 
 // Append appends the binary encoding of the Export to dst.
 func (e Export) Append(dst []byte) []byte {
 	start := len(dst)
-	dst = slices.Grow(dst, exportHead+len(e.Entries)*exportEntry+len(e.Held)*exportKey+exportTail)
+	dst = slices.Grow(dst, exportHead+len(e.Entries)*exportEntry+exportTail)
 	dst = append(dst, exportVersion)
 	dst = binary.LittleEndian.AppendUint64(dst, e.Since)
 	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(e.Entries)))
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(e.Held)))
+	dst = binary.LittleEndian.AppendUint32(dst, 0) // The format has a count of further keys, which is always zero.
 	for _, r := range e.Entries {
 		dst = binary.LittleEndian.AppendUint64(dst, r.A)
 		dst = binary.LittleEndian.AppendUint64(dst, r.B)
@@ -160,11 +154,6 @@ func (e Export) Append(dst []byte) []byte {
 		dst = binary.LittleEndian.AppendUint32(dst, r.countWord())
 		dst = binary.LittleEndian.AppendUint64(dst, r.At)
 		dst = binary.LittleEndian.AppendUint16(dst, uint16(r.Space))
-	}
-	for _, k := range e.Held {
-		dst = binary.LittleEndian.AppendUint16(dst, uint16(k.Space))
-		dst = binary.LittleEndian.AppendUint64(dst, k.Hi)
-		dst = binary.LittleEndian.AppendUint64(dst, k.Lo)
 	}
 	return binary.LittleEndian.AppendUint32(dst, crc32.ChecksumIEEE(dst[start:]))
 }
@@ -182,18 +171,12 @@ func DecodeExport(b []byte) (Export, error) {
 		return Export{}, errors.New("deduplication cache: the checksum does not match")
 	}
 	e := Export{Since: binary.LittleEndian.Uint64(b[1:])}
-	n, held := int(binary.LittleEndian.Uint32(b[9:])), int(binary.LittleEndian.Uint32(b[13:]))
-	if len(body) != exportHead+n*exportEntry+held*exportKey {
-		return Export{}, fmt.Errorf("deduplication cache: %d bytes for %d entries and %d keys", len(b), n, held)
-	}
-	entries, keys := body[exportHead:exportHead+n*exportEntry], body[exportHead+n*exportEntry:]
-	for p := keys; len(p) > 0; p = p[exportKey:] {
-		e.Held = append(e.Held, terms.Key{
-			Space: terms.SpaceID(binary.LittleEndian.Uint16(p)), Hi: binary.LittleEndian.Uint64(p[2:]), Lo: binary.LittleEndian.Uint64(p[10:]),
-		})
+	n := int(binary.LittleEndian.Uint32(b[9:]))
+	if len(body) != exportHead+n*exportEntry {
+		return Export{}, fmt.Errorf("deduplication cache: %d bytes for %d entries", len(b), n)
 	}
 	e.Entries = slices.Grow(e.Entries, n)
-	for p := entries; len(p) > 0; p = p[exportEntry:] {
+	for p := body[exportHead:]; len(p) > 0; p = p[exportEntry:] {
 		r := Entry{
 			Digest:    Digest{A: binary.LittleEndian.Uint64(p), B: binary.LittleEndian.Uint64(p[8:])},
 			First:     terms.Seq(binary.LittleEndian.Uint64(p[16:])),
@@ -213,18 +196,12 @@ func DecodeExport(b []byte) (Export, error) {
 const (
 	// partEntries is the maximum number of records in one chunk, about 720 kB.
 	partEntries = 20_000
-	// partKeys is the maximum number of keys in one chunk, and heldMax the maximum sent for one
-	// section.
-	partKeys = 40_000
-	heldMax  = 2 * partKeys
 	// messageBytes is the approximate size limit of a message that has several chunks.
 	messageBytes = 800_000
 	// partsMax and transferMax limit the chunks and records sent for one section, because the
 	// section cannot be served during the transfer.
 	partsMax    = 64
 	transferMax = partsMax * partEntries
-	// partsLimit is the maximum number of chunks per section, for records and keys together.
-	partsLimit = partsMax + heldMax/partKeys
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -249,9 +226,6 @@ func split(e Export) (parts [][]byte) {
 	for records := range slices.Chunk(e.Entries, partEntries) {
 		parts = append(parts, Export{Since: e.Since, Entries: records}.Append(nil))
 	}
-	for keys := range slices.Chunk(e.Held[:min(len(e.Held), heldMax)], partKeys) {
-		parts = append(parts, Export{Since: e.Since, Held: keys}.Append(nil))
-	}
 	if parts == nil {
 		parts = append(parts, Export{Since: e.Since}.Append(nil))
 	}
@@ -264,8 +238,8 @@ func read(req *seqpb.TakeWindowRequest, p *seqpb.WindowPart) (Export, error) {
 		return Export{}, fmt.Errorf("an empty part")
 	case p.Checksum != checksum(req, p):
 		return Export{}, fmt.Errorf("section %d, part %d: the checksum does not match", p.Section, p.Part)
-	case p.Parts == 0 || p.Parts > partsLimit || p.Part >= p.Parts:
-		return Export{}, fmt.Errorf("section %d: part %d of %d, of which at most %d are allowed", p.Section, p.Part, p.Parts, partsLimit)
+	case p.Parts == 0 || p.Parts > partsMax || p.Part >= p.Parts:
+		return Export{}, fmt.Errorf("section %d: part %d of %d, of which at most %d are allowed", p.Section, p.Part, p.Parts, partsMax)
 	case p.Epoch == 0 || p.TakenMs == 0:
 		return Export{}, fmt.Errorf("section %d: epoch %d, taken at %d", p.Section, p.Epoch, p.TakenMs)
 	}
@@ -273,7 +247,7 @@ func read(req *seqpb.TakeWindowRequest, p *seqpb.WindowPart) (Export, error) {
 	switch {
 	case err != nil:
 		return Export{}, fmt.Errorf("section %d, part %d: %w", p.Section, p.Part, err)
-	case e.Since == 0 && (len(e.Entries) > 0 || len(e.Held) == 0) || len(e.Entries) > partEntries || len(e.Held) > partKeys:
+	case e.Since == 0 || len(e.Entries) > partEntries:
 		return Export{}, fmt.Errorf("section %d, part %d: %d records since %d", p.Section, p.Part, len(e.Entries), e.Since)
 	}
 	return e, nil

@@ -1,6 +1,7 @@
 package requestid
 
 import (
+	"encoding/hex"
 	"reflect"
 	"testing"
 
@@ -99,6 +100,19 @@ func TestDecodeExportRejectsInvalidInput(t *testing.T) {
 		if _, err := DecodeExport(b); err == nil {
 			t.Errorf("%s is taken", what)
 		}
+	}
+}
+
+// Nodes of two releases exchange these bytes during a rolling upgrade.
+func TestExportKeepsItsEncoding(t *testing.T) {
+	const want = "03070000000000000001000000000000000100000000000000020000000000000003000000000000000400000008000000000000000500f87db3b7"
+	e := Export{Since: 7, Entries: []Entry{{Digest: Digest{1, 2}, First: 3, Count: 4, At: 8, Space: 5}}}
+	if got := hex.EncodeToString(e.Append(nil)); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+	withKey, _ := hex.DecodeString("03070000000000000000000000010000000100020000000000000003000000000000000d2ef18c")
+	if _, err := DecodeExport(withKey); err == nil {
+		t.Error("an export with a list of keys is taken")
 	}
 }
 

@@ -40,17 +40,10 @@ type manager struct {
 	// rejected release is attempted again only when the retry timer fires.
 	releaseTries map[terms.Section]int
 	retry        *time.Timer
-	// Sections are released in groups. For the current group, track how many operations are
-	// unacknowledged and when its sections stopped serving.
+	// Sections are released in groups. outstanding counts the unacknowledged operations of the current one.
 	outstanding int
-	closed      time.Time
-	// The manager pauses between two groups of section releases, until this timer fires.
-	rest    *time.Timer
-	resting bool
-	// issued is how many numbers this node had issued when the last pause began.
-	issued  uint64
-	freezes freezes
-	loads   loads
+	freezes     freezes
+	loads       loads
 
 	carrier    *requestid.Carrier // nil if deduplication caches are not transferred
 	warmer     *warmer
@@ -110,9 +103,8 @@ func (k *manager) nudge() {
 
 func (k *manager) run(ctx context.Context) {
 	defer close(k.done)
-	k.retry, k.rest = time.NewTimer(time.Hour), time.NewTimer(time.Hour)
+	k.retry = time.NewTimer(time.Hour)
 	defer k.retry.Stop()
-	defer k.rest.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -120,8 +112,6 @@ func (k *manager) run(ctx context.Context) {
 		case <-k.retry.C:
 			k.retryInconsistent()
 			k.abandonFailedLoads()
-		case <-k.rest.C:
-			k.resting = false
 		case <-k.wake:
 		}
 		k.mu.Lock()
@@ -219,7 +209,6 @@ func (k *manager) open(ctx context.Context, no terms.Section, e terms.Epoch, p *
 		// earlier epoch.
 		k.dropAll(ctx, []terms.Section{no})
 	}
-	var held []terms.Key
 	stored, closed := k.t.cfg.Arena.Section(no)
 	switch {
 	case stored > e:
@@ -235,14 +224,13 @@ func (k *manager) open(ctx context.Context, no terms.Section, e terms.Epoch, p *
 			k.log.Error("section cannot be opened", zap.Uint32("section", uint32(no)), zap.Uint64("epoch", uint64(e)), zap.Error(err))
 			return
 		}
-		held = k.receive(no, e)
+		k.receive(no, e)
 	}
 	if p != nil {
 		k.startLoad(sec, e, p)
 		return
 	}
 	if sec.start(e) {
-		k.warmer.arrived(arrival{sec: sec, epoch: e, keys: held})
 		k.log.Debug("section opened", zap.Uint32("section", uint32(no)), zap.Uint64("epoch", uint64(e)))
 	}
 }
@@ -367,18 +355,17 @@ func (k *manager) newCarrier() *requestid.Carrier {
 	})
 }
 
-// receive imports the deduplication cache that a section's previous owner sent, if any, and
-// returns the keys that owner had in memory. Call it after opening the section in the arena and
-// before serving it.
-func (k *manager) receive(no terms.Section, e terms.Epoch) (held []terms.Key) {
+// receive imports the deduplication cache that a section's previous owner sent, if any. Call it
+// after opening the section in the arena and before serving it.
+func (k *manager) receive(no terms.Section, e terms.Epoch) {
 	window, ok := k.t.stage.Open(no, e)
-	if !ok || window.Since == 0 {
-		return window.Held
+	if !ok {
+		return
 	}
 	log := k.log.With(zap.Uint32("section", uint32(no)), zap.Uint64("epoch", uint64(e)), zap.Int("records", len(window.Entries)))
 	if err := k.t.cfg.Window.Import(no, window, k.t.cfg.Window.Now()); err != nil {
 		log.Warn("deduplication cache only partly received", zap.Error(err))
-		return window.Held
+		return
 	}
 	if at := k.t.gainedAt(no); at != 0 {
 		// Keys that migrated from another Set arrived without their request IDs, so mark the cache
@@ -387,5 +374,4 @@ func (k *manager) receive(no terms.Section, e terms.Epoch) (held []terms.Key) {
 	}
 	k.t.cfg.Count.WindowsTaken.Add(1)
 	log.Debug("deduplication cache received")
-	return window.Held
 }

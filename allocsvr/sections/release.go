@@ -29,20 +29,21 @@ import (
 //	keep      keep the cache for a while, in case the section returns
 //	free      free the keys' memory once the stores have acknowledged everything
 //
-// Below state.ParcelVersion there is no parcel (release_v5.go).
-//
 // If the process dies before the close, nothing has been sent and the next process keeps serving
 // the section. If it dies after the close, the next process releases the section again; all these
 // operations are idempotent.
 //
-// If the state machine rejects a key's release as inconsistent, the epoch must not end cleanly. The
+// If the state machine rejects a part of the parcel as inconsistent, the epoch must not end cleanly. The
 // state machine enforces this within a batch, and release.inconsistent across batches.
 //
 // Sections close in groups of limited keys and request IDs, so that each is unavailable for only a
 // few batches, however large the handover. The leader revokes no more than the next owners can load.
 const (
+	groupKeys     = 64 << 10
 	groupRequests = 250_000
 	groupSections = 256
+	// finalGroupKeys applies to sections without a next owner, which nobody would serve sooner anyway.
+	finalGroupKeys = 1 << 20
 )
 
 type release struct {
@@ -50,11 +51,8 @@ type release struct {
 	sec   terms.Section
 	epoch terms.Epoch
 	ops   int
-	// held lists the keys that are released one by one, and packed counts those in the parcel.
-	held   []terms.Key
+	// packed counts the keys in the parcel.
 	packed uint64
-	// warm is true if the next owner was sent the list of keys to prefetch.
-	warm bool
 	// sentTo is the session that has received the request IDs, or 0. OpRelease names it, because a new
 	// leader does not know its predecessor's plan.
 	sentTo terms.SessionID
@@ -69,32 +67,29 @@ type release struct {
 // startReleases closes and releases the next group of sections, unless a group is already being
 // released. The other sections keep serving until their turn.
 func (k *manager) startReleases(ctx context.Context, secs []terms.Section, next map[terms.Section]requestid.Target) {
-	if len(secs) > 0 && k.outstanding == 0 && !k.resting {
-		n, keys, requests := 0, 0, 0
-		keysMax := groupKeys
-		switch {
-		case k.packs() && len(next) == 0:
-			keysMax = finalGroupKeys
-		case k.packs():
-			keysMax = packedGroupKeys
-		}
-		for n < len(secs) && n < groupSections {
-			keys += int(k.t.cfg.Arena.SectionKeys(secs[n]))
-			if !k.tooLateFor(secs[n]) {
-				requests += k.t.cfg.Window.SectionEntries(secs[n])
-			}
-			if n > 0 && (keys > keysMax || requests > groupRequests) {
-				break
-			}
-			n++
-		}
-		k.closeGroup(ctx, secs[:n], next)
+	if len(secs) == 0 || k.outstanding > 0 {
+		return
 	}
+	keysMax := groupKeys
+	if len(next) == 0 {
+		keysMax = finalGroupKeys
+	}
+	n, keys, requests := 0, 0, 0
+	for n < len(secs) && n < groupSections {
+		keys += int(k.t.cfg.Arena.SectionKeys(secs[n]))
+		if !k.tooLateFor(secs[n]) {
+			requests += k.t.cfg.Window.SectionEntries(secs[n])
+		}
+		if n > 0 && (keys > keysMax || requests > groupRequests) {
+			break
+		}
+		n++
+	}
+	k.closeGroup(ctx, secs[:n], next)
 }
 
 func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map[terms.Section]requestid.Target) {
 	bugs := &k.t.cfg.Bugs
-	k.closed = time.Now()
 	if !bugs.HandBackBeforeClose {
 		for _, no := range secs {
 			k.t.sections[no].shut()
@@ -109,23 +104,18 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 		_, e := k.t.sections[no].State()
 		rel := &release{t: k.t, sec: no, epoch: e}
 		k.releases[no] = rel
-		closeSection := k.closeSection
-		if k.packs() {
-			closeSection = k.packSection
-		}
-		items := closeSection(rel)
-		rel.ops, rel.held = len(items), heldOf(items)
+		items := k.packSection(rel)
+		rel.ops = len(items)
 		k.outstanding += rel.ops
-		k.log.Debug("section closed", zap.Uint32("section", uint32(no)), zap.Uint64("epoch", uint64(e)), zap.Int("keys", rel.keys()))
+		k.log.Debug("section closed", zap.Uint32("section", uint32(no)), zap.Uint64("epoch", uint64(e)), zap.Uint64("keys", rel.packed))
 		if k.tooLateFor(no) {
 			k.t.cfg.Count.WindowsUnsent.Add(1)
 			k.log.Warn("deduplication cache not transferred: stop_timeout is running out", zap.Uint32("section", uint32(no)))
 			rel.hurried = true
 		}
-		if to := next[no]; !rel.hurried && k.needsTransfer(rel, to) {
-			rel.warm = len(rel.held) > 0
+		if to := next[no]; !rel.hurried && k.carrier != nil && to.To != 0 && k.t.cfg.Window.Used(no) {
 			along = append(along, requestid.Item{
-				Section: no, Target: to, Held: rel.held,
+				Section: no, Target: to,
 				Delivered: func(to terms.SessionID) { rel.sentTo = to },
 				Then:      func() { k.submit(items...) },
 			})
@@ -166,10 +156,7 @@ func (k *manager) released(ctx context.Context, rel *release) {
 	if k.t.cfg.Bugs.HandBackBeforeClose {
 		k.t.sections[rel.sec].shut()
 	}
-	if k.outstanding == 0 && rel.warm {
-		k.startPause()
-	}
-	log.Debug("section released", zap.Int("keys", rel.keys()))
+	log.Debug("section released", zap.Uint64("keys", rel.packed))
 	k.t.cfg.Count.Released.Add(1)
 	if !rel.hurried {
 		k.keep(rel)
@@ -177,11 +164,10 @@ func (k *manager) released(ctx context.Context, rel *release) {
 	k.forget(rel.sec, rel.epoch)
 }
 
-// Saves a local copy of a released section's deduplication cache and key list, so that this node
-// can still detect retries if the leader assigns the section back to it.
+// keep saves a local copy of a released section's deduplication cache, so that this node can still
+// detect retries if the leader assigns the section back to it.
 func (k *manager) keep(rel *release) {
-	e, _ := k.t.cfg.Window.Parting(rel.sec, rel.held, k.t.cfg.Window.Now())
-	if e.Since != 0 || len(e.Held) > 0 {
+	if e, _ := k.t.cfg.Window.Parting(rel.sec, k.t.cfg.Window.Now()); e.Since != 0 {
 		k.t.stage.Keep(rel.sec, rel.epoch+1, e)
 	}
 }
@@ -220,8 +206,6 @@ func (k *manager) retryInconsistent() {
 		}
 	}
 }
-
-func (rel *release) keys() int { return len(rel.held) + int(rel.packed) }
 
 func (rel *release) current() bool { return !rel.t.lost.Load() && !rel.abandoned.Load() }
 
@@ -275,12 +259,4 @@ func nextOwners(d *seqpb.Directive) map[terms.Section]requestid.Target {
 		}
 	}
 	return next
-}
-
-// needsTransfer reports whether the section's deduplication cache or key list must be sent to the
-// next owner before the section is released.
-func (k *manager) needsTransfer(rel *release, to requestid.Target) bool {
-	bugs := &k.t.cfg.Bugs
-	return k.carrier != nil && to.To != 0 && !bugs.HandBackBeforeClose && !bugs.ReopenClosing && !bugs.ForgetBeforeAck &&
-		(len(rel.held) > 0 || k.t.cfg.Window.Used(rel.sec))
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"go.uber.org/zap"
 
@@ -20,8 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Config configures a Table. All fields except Resident, ClusterVersion, ReadGranted, DialPeer,
-// OutOfTime and Bugs are required.
+// Config configures a Table. All fields except Resident, DialPeer, OutOfTime and Bugs are required.
 type Config struct {
 	// The leader supplies ClusterID, Set, Session, Spaces and Sections when the session starts.
 	ClusterID, Set string
@@ -42,9 +40,7 @@ type Config struct {
 	// Resident reports whether a space's keys stay in memory while they are idle, without their last
 	// numbers being recorded.
 	Resident func(terms.Space) bool
-	// ClusterVersion returns the Set's cluster version. If it is nil, counters are not packed.
-	ClusterVersion func() uint32
-	// ReadGranted reads the counters of a takeover. If it is nil, lost keys are prefetched one by one.
+	// ReadGranted reads the counters of a takeover.
 	ReadGranted func(context.Context, *seqpb.GrantedScan) (*seqpb.GrantedPage, error)
 	// DialPeer connects to the next owner of a section. If it is nil, request IDs are not
 	// transferred.
@@ -92,9 +88,7 @@ type Bugs struct {
 	ReopenPackedKeys bool
 	// ReviveReleasedKeys injects a bug: a takeover loads keys that were released after it had read them.
 	ReviveReleasedKeys bool
-	// NoParcels is safe. It makes the node release each key on its own, as it does during an upgrade.
-	NoParcels bool
-	Arena     arena.Bugs
+	Arena              arena.Bugs
 }
 
 // Table holds the sections of one session. Each new session gets a new Table, and nothing in the
@@ -124,9 +118,7 @@ type Table struct {
 	left     []sets.Range
 	gained   []uint64
 	told     atomic.Bool
-	// releaseDeadline, if not nil, is when all sections must have been released.
-	releaseDeadline atomic.Pointer[time.Time]
-	closed          atomic.Pointer[status.Failure]
+	closed   atomic.Pointer[status.Failure]
 }
 
 // New returns the Table for a new or resumed session. The caller must Close it.
@@ -218,9 +210,6 @@ func (t *Table) Directed(d *seqpb.Directive) {
 	k.mu.Unlock()
 	k.nudge()
 }
-
-// Hurry shortens the pauses between section releases so that all finish by the given time.
-func (t *Table) Hurry(by time.Time) { t.releaseDeadline.Store(&by) }
 
 // Held handles the leader's list of keys that still have reserved numbers. For a key in an exact
 // (gapless) space, this node gives those numbers back to the stores. Every other listed key

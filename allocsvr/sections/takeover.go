@@ -58,12 +58,6 @@ func newTakeovers(t *Table) *takeovers {
 	return &takeovers{t: t, wake: make(chan struct{}, 1), added: epochs{}, handedOver: epochs{}, pending: epochs{}}
 }
 
-// takesOver reports whether a space's keys are taken over, instead of being prefetched one by one.
-func (t *Table) takesOver(space terms.SpaceID) bool {
-	cfg := &t.cfg
-	return t.Spaces().Resident(space) && cfg.ReadGranted != nil && cfg.ClusterVersion != nil && cfg.ClusterVersion() >= state.GrantVersion
-}
-
 // postpone notes that a section has arrived with its parcel.
 func (o *takeovers) postpone(sec *Section) {
 	e := sec.Serving()
@@ -122,7 +116,7 @@ func (o *takeovers) run(ctx context.Context) {
 }
 
 func (o *takeovers) takeOver(ctx context.Context, secs epochs) {
-	spaces := slices.DeleteFunc(slices.Clone(o.t.Spaces().All()), func(sp terms.Space) bool { return sp.Exact || !o.t.takesOver(sp.ID) })
+	spaces := slices.DeleteFunc(slices.Clone(o.t.Spaces().All()), func(sp terms.Space) bool { return sp.Exact || !o.t.Spaces().Resident(sp.ID) })
 	began := time.Now()
 	for _, sp := range spaces {
 		if o.grant(ctx, secs, sp.ID) != nil {

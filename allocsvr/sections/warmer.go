@@ -8,10 +8,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// When this node takes over a section, the warmer reserves numbers in advance for the keys that the
-// previous owner had in memory. The key list comes from the leader after a machine loss, and from
-// that owner in a handover without a parcel. The list affects only latency: the first call for an unlisted
-// key waits for a reservation. Resident spaces need none, because they are taken over (takeover.go).
+// When this node takes over a section after a machine loss, the warmer reserves numbers in advance for the
+// keys that the previous owner had in memory. The leader sends their list, which affects only latency: the
+// first call for an unlisted key waits for a reservation. Resident spaces need none, because they are taken
+// over (takeover.go).
 const (
 	// warmStep limits a key's first prefetch after a change of owner. It is small because the key
 	// may no longer be in use, and a machine loss would skip all its reserved numbers. Later
@@ -55,7 +55,7 @@ func (w *warmer) close() {
 func (w *warmer) arrived(a arrival) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(a.keys) == 0 || w.waiting+len(a.keys) > warmKeysMax {
+	if w.waiting+len(a.keys) > warmKeysMax {
 		return
 	}
 	w.arrivals = append(w.arrivals, a)
@@ -147,7 +147,7 @@ func (w *warmer) next(n int) arrival {
 // needed or possible.
 func (w *warmer) reserve(a arrival, k terms.Key) *Raise {
 	t := w.t
-	if !t.Spaces().Have(k) || t.Of(k) != a.sec || t.takesOver(k.Space) {
+	if !t.Spaces().Have(k) || t.Of(k) != a.sec || t.Spaces().Resident(k.Space) {
 		return nil
 	}
 	a.sec.mu.Lock()

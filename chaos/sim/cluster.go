@@ -197,8 +197,6 @@ func (c *Cluster) startAllocSlowly(id string, slow time.Duration, abort <-chan s
 		i := slices.Index(h.set.allocs, id)
 		stores = stores[i : i+1]
 	}
-	bugs := c.opt.Bugs.Alloc
-	bugs.NoParcels = c.opt.noParcels
 	p := c.net.Start(id)
 	cfg := allocsvr.Config{
 		Node: id, Cluster: clusterName, Addr: rpcAddr(id), Stores: stores,
@@ -208,7 +206,7 @@ func (c *Cluster) startAllocSlowly(id string, slow time.Duration, abort <-chan s
 		Dial:     func(addr string) (allocsvr.StoreConn, error) { return c.dialStore(p, addr), nil },
 		DialPeer: func(addr string) (allocsvr.PeerConn, error) { return network.PeerConn(c.net.Dial(p, addr)), nil },
 		Spaces:   map[string]allocsvr.SpaceConfig{terms.DefaultSpace: {Resident: c.opt.resident}},
-		Bugs:     bugs,
+		Bugs:     c.opt.Bugs.Alloc,
 	}
 	if slow > 0 {
 		// Start meets and reports the same error.

@@ -17,8 +17,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func oneSectionWithoutParcels(o *Options) { o.Sections, o.noParcels = 1, true }
-
 // dropFrom loses the message of a step, and every later one of that kind until the returned function is
 // called. A message of a session is delayed instead, because a stream loses none.
 func (p *play) dropFrom(step handoverStep) (reached *signal, heal func()) {

@@ -73,8 +73,6 @@ type Options struct {
 	// snapshotEvery is how often the stores check whether to take a Raft snapshot; 0 means their
 	// default.
 	snapshotEvery time.Duration
-	// noParcels makes the AllocSvrs release each key of a section on its own.
-	noParcels bool
 	// resident makes the uid space resident.
 	resident bool
 	// watchers adds a gateway that checks the promises of watches (watchers.go).

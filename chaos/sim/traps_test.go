@@ -177,12 +177,15 @@ var traps = []trap{
 		},
 	},
 	{
+		// An owner hands over a section without any counter, so there is no parcel and its epoch ends.
+		// The stores still have a reservation of that epoch, whose reply was lost.
 		name: "ignore the clean mark",
 		want: "excess loss",
 		bugs: Bugs{Store: state.Bugs{IgnoreCleanMark: true}},
-		tune: oneSectionWithoutParcels,
+		tune: shortIdle,
 		play: func(p *play) {
 			node, _ := p.mustAlloc(one, 5, 5*time.Second)
+			time.Sleep(3 * time.Second) // The key is evicted.
 			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), state.OpExtend) })
 			p.background(func() { _, _ = p.alloc(node, two, 1, 200*time.Millisecond) })
 			p.must(lost.seen(time.Second), "the key was not acquired")
@@ -304,7 +307,7 @@ var traps = []trap{
 		name: "reopen a closing section",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ReopenClosing: true}},
-		tune: oneSectionWithoutParcels,
+		tune: oneSection,
 		play: func(p *play) {
 			node, _ := p.mustAlloc(one, 5, 5*time.Second)
 			release, held := newSignal(), newSignal()
@@ -316,7 +319,7 @@ var traps = []trap{
 					revoking = d.Directive
 					mu.Unlock()
 				}
-				if !m.Reply && has(batchOf(m), state.OpReturn) {
+				if !m.Reply && has(batchOf(m), state.OpPack) {
 					held.set()
 					return network.Verdict{Hold: release.c}
 				}
@@ -335,31 +338,20 @@ var traps = []trap{
 		},
 	},
 	{
-		// An AllocSvr sends a key's final counter to the stores, and the request is lost. With the
-		// safeguard disabled, the AllocSvr has already dropped the key and cannot resend it. The
-		// next owner then starts from an outdated counter.
+		// An AllocSvr crashes after the request with a section's parcel was lost. With the safeguard
+		// disabled, it has already dropped the keys, so the next process hands over an empty parcel.
+		// The next owner then starts from an outdated counter.
 		name: "forget a key before its hand-back is acknowledged",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ForgetBeforeAck: true}},
-		tune: oneSectionWithoutParcels,
+		tune: oneSection,
 		play: func(p *play) {
 			node, _ := p.mustAlloc(one, 5, 5*time.Second)
-			lost := p.loseFirst(func(m *network.Message) bool { return !m.Reply && has(batchOf(m), state.OpReturn) })
-			p.drain(node, nil)
-			p.must(lost.seen(time.Second), "nothing was handed back")
-			p.mustAllocAt(p.other(node), one, 5, 10*time.Second)
-		},
-	},
-	{
-		// After a drain, the new owner preloads the previous owner's keys. The injected bug makes
-		// it issue their numbers without reserving a range in the stores.
-		name: "issue numbers of a key that was only heard of",
-		want: "duplicate",
-		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutRaise: true}},
-		tune: oneSectionWithoutParcels,
-		play: func(p *play) {
-			node, _ := p.mustAlloc(one, 5, 5*time.Second)
-			p.drain(node, nil)
+			lost := p.loseFirst(requestWith(state.OpPack))
+			p.background(func() { p.drain(node, nil) })
+			p.must(lost.seen(5*time.Second), "nothing was handed back")
+			p.crashAlloc(node, false)
+			p.startAlloc(node)
 			p.mustAllocAt(p.other(node), one, 5, 10*time.Second)
 		},
 	},

@@ -94,9 +94,6 @@ func readPages(ctx context.Context, feed Feed, after uint64, pages chan<- *seqpb
 		case pages <- page:
 		case <-ctx.Done():
 		}
-		if page == nil {
-			return
-		}
 		after = page.Position
 		if !page.More {
 			notify.Pause(ctx, replayPause)
@@ -128,7 +125,7 @@ func (s *subscription) resume(w *watcher) {
 }
 
 func (s *subscription) replayPage(page *seqpb.FeedPage) error {
-	if page == nil || page.Restarted || len(s.replay.missed) > changefeed.Capacity {
+	if page.Restarted || len(s.replay.missed) > changefeed.Capacity {
 		s.losePosition()
 		return nil
 	}

@@ -109,7 +109,6 @@ func TestResumingStreamOfARestrictedUserGetsOnlyItsOwnKeys(t *testing.T) {
 func TestResumedKeysAreReadIfThePositionIsLost(t *testing.T) {
 	for name, lose := range map[string]func(*testFeed){
 		"overrun":         func(f *testFeed) { f.pages <- &seqpb.FeedPage{Position: 20, Restarted: true} },
-		"no feed":         func(f *testFeed) { f.pages <- nil },
 		"another history": func(f *testFeed) { f.history.Add(1) },
 	} {
 		t.Run(name, func(t *testing.T) {
