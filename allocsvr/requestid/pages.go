@@ -14,7 +14,7 @@ import (
 type page struct {
 	s            *section
 	mem          *arena.Page
-	space        terms.SpaceID // 0 if the page is shared by all key spaces
+	space        terms.SpaceID
 	ord          int
 	base, serial uint64
 	salt         uint64
@@ -180,10 +180,7 @@ func (s *section) moveToEnd(p *page) {
 // drop removes a page from the section. It first records that requests up to the page's newest
 // record may be missing from the cache.
 func (s *section) drop(p *page) *arena.Page {
-	switch since := p.newest + 1; {
-	case p.space == 0:
-		s.since = max(s.since, since)
-	case since > s.since:
+	if since := p.newest + 1; since > s.since {
 		s.sinceBySpace[p.space] = max(s.sinceBySpace[p.space], since)
 	}
 	// Save the cache's start time for use after a restart. An unfinished import must not save an

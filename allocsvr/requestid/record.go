@@ -40,7 +40,7 @@ type Entry struct {
 	// AfterHole is set if the numbers were the first after a gap. A retry must report the gap too,
 	// because the first response may have been lost.
 	AfterHole bool
-	// Space is the key's space, or 0 in records from an older version that did not store it.
+	// Space is the key's space.
 	Space terms.SpaceID
 }
 
@@ -59,7 +59,7 @@ func (e Entry) countWord() uint32 { return countWord(e.Count, e.AfterHole) }
 // A page has a 4-word header, followed by records of 4 words each:
 //
 //	header 0: [checksum:32][1:32], or 0 if unused    1: base time in Unix ms
-//	       2: cache-wide page serial number          3: key space ID, or 0 for any
+//	       2: cache-wide page serial number          3: key space ID
 //	record 0: Digest.A                               1: [checksum:16][Digest.B:48]
 //	       2: first number                           3: [ms since base:32][after a gap:1][count:31]
 //

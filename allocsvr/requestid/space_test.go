@@ -58,35 +58,6 @@ func TestSpaceLimitAppliesAcrossAllSections(t *testing.T) {
 	}
 }
 
-// Older versions wrote pages without a space ID. Their records must match keys of any space.
-func TestPagesWithoutSpaceIDAreStillRead(t *testing.T) {
-	f := newFixture(t, 0)
-	s, err := f.table.lock(0, start)
-	if err != nil {
-		t.Fatal(err)
-	}
-	old := []terms.Key{uid(0), limitedSpaceKey(0)}
-	for i, k := range old {
-		r, err := s.reserveLocked(0, start)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.write(digestOf(k, reqID(9)), terms.Seq(i+5), 1, start)
-		r.p.reserved--
-	}
-	s.mu.Unlock()
-	f.restart()
-	for i, k := range old {
-		f.want(k, reqID(9), 1, start+1, terms.Seq(i+5), true)
-		f.want(k, reqID(10), 1, start+1, 1, false)
-	}
-	f.restart()
-	for i, k := range old {
-		f.want(k, reqID(9), 1, start+1, terms.Seq(i+5), true)
-		f.want(k, reqID(10), 1, start+1, 1, true)
-	}
-}
-
 // Exported records keep their space, so that per-space limits also apply at the new owner.
 func TestImportedRecordsCountTowardSpaceLimit(t *testing.T) {
 	f, g := newFixture(t, 0), newFixture(t, 40*pageEntries)

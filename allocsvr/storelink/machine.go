@@ -448,7 +448,7 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome, version uint32) [
 }
 
 // decline answers the handshake of a Set below state.MinVersion. It sends no heartbeat, so the node gets no
-// lease, and it leaves the arena as the previous release can resume it.
+// lease, and it does not touch the arena, which the node's earlier binary can still resume.
 func (m *machine) decline(now time.Duration, w *seqpb.Welcome, version uint32) []action {
 	m.phase, m.until = declining, now+declinePause
 	m.lowVersion = version

@@ -40,8 +40,7 @@
 // Odd seeds also pause clients, and shrink a Set to one store and grow it again (members.go).
 //
 // Every fourth seed kills an AllocSvr at some step of a handover (handovers.go), and every fourth at
-// some step of a slow resumption (resumptions.go). Every fifth hands sections over without parcels, as
-// during an upgrade, and every third has a resident space.
+// some step of a slow resumption (resumptions.go). Every third has a resident space.
 //
 // Single ports are blocked in one direction (faults.go), and another cluster of the same name takes
 // a lost AllocSvr's address (foreign.go).

@@ -4,7 +4,7 @@
 // A part is a format byte, the number of counters (2 bytes, little-endian), the counters, and a
 // CRC-32C of all that. A counter is a byte of flags, the space if it changes, the key unless it is
 // the next uid, the last issued number, and how many reserved numbers follow it unless the bound is
-// that of the previous counter. From cluster version 7, the length of a gap may follow.
+// that of the previous counter. The length of a gap may follow.
 package parcel
 
 import (
