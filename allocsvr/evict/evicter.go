@@ -20,7 +20,7 @@ type Config struct {
 	Arena *arena.Arena
 	Table *sections.Table
 	Queue *storelink.Queue
-	// Window is the deduplication cache, or nil. The Evicter trims it before evicting any key.
+	// Window is the deduplication cache. The Evicter trims it before evicting any key.
 	Window *requestid.Window
 	// IdleAfter is how long a key may stay unused before it is evicted. HighWater is the arena
 	// usage, in percent, at which the least recently used keys are evicted.
@@ -144,9 +144,7 @@ func (v *Evicter) run(ctx context.Context) {
 // step scans some pages, if a scan is due, and starts evicting the selected keys.
 func (v *Evicter) step(ctx context.Context) {
 	v.crowded = v.cfg.Crowded.Load() > 0
-	if v.cfg.Window != nil {
-		v.cfg.Window.Trim(v.cfg.Window.Now())
-	}
+	v.cfg.Window.Trim(v.cfg.Window.Now())
 	// Pages emptied by earlier evictions are freed only by this call.
 	v.cfg.Arena.Settle()
 	keys, used, limit := v.cfg.Arena.Usage()

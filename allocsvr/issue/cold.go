@@ -223,7 +223,7 @@ func (s *Issuer) start(asks []Ask, cold []int, timeout time.Duration, partial bo
 	slices.SortStableFunc(order, func(a, b int) int { return asks[a].Key.Compare(asks[b].Key) })
 	todo := newItems(order, func(i int) terms.Key { return asks[i].Key })
 
-	c := &Cold{asks: asks, answered: order[:0], partial: partial, settled: s.nextCommit()}
+	c := &Cold{asks: asks, answered: order[:0], partial: partial, settled: s.cfg.Settled()}
 	c.begin(s, c, todo, timeout)
 	if len(c.todo) == 0 {
 		c.leave()

@@ -108,7 +108,7 @@ func (c *Cold) pollExact(a *Ask, it *item) {
 		s.findOwner(a, it)
 	case setClosed != nil:
 		it.fail(a, setClosed)
-	case s.leaving() && !t.Serves(a.Key):
+	case s.cfg.Leaving() && !t.Serves(a.Key):
 		it.fail(a, sections.ErrStopping)
 	case task == searchCache:
 		c.searchCache(a, it)
@@ -119,7 +119,6 @@ func (c *Cold) pollExact(a *Ask, it *item) {
 	}
 }
 
-func (s *Issuer) leaving() bool { return s.cfg.Leaving != nil && s.cfg.Leaving() }
 
 // findOwner handles an item that needs another Set, or its key's owner. The item fails with a
 // redirect, or waits until the owner is known.

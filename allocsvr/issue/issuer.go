@@ -51,11 +51,10 @@ type Config struct {
 	// News returns a channel that is closed at the next change of sections, routes or the lease.
 	News func() <-chan struct{}
 	// Settled returns a channel that is closed the next time that queued store operations complete.
-	// If Settled is nil, waiting allocations use a timer instead.
 	Settled func() <-chan struct{}
 	// Stopping is closed at shutdown to unblock waiting callers.
 	Stopping <-chan struct{}
-	// Leaving, if set, reports whether the node is about to stop. A stopping node serves only the
+	// Leaving reports whether the node is about to stop. A stopping node serves only the
 	// keys that it owns, even in exact spaces.
 	Leaving func() bool
 	Jitter  func(time.Duration) time.Duration

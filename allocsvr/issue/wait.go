@@ -141,8 +141,7 @@ func (r *request) wakeAt(now time.Time) time.Time {
 			return now
 		}
 		at := r.pollAt(it)
-		unsignaled := it.state == duplicate || (it.onStores() && r.s.cfg.Settled == nil)
-		if unsignaled {
+		if it.state == duplicate { // Nothing signals the end of the original request.
 			at = now.Add(pollPause)
 		}
 		if !at.IsZero() && at.Before(next) {

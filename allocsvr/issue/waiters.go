@@ -30,14 +30,6 @@ type waiters struct {
 	wakeAt time.Time
 }
 
-// nextCommit returns a channel that is closed when queued store operations next complete, or nil if
-// the Issuer has no such signal.
-func (s *Issuer) nextCommit() <-chan struct{} {
-	if s.cfg.Settled == nil {
-		return nil
-	}
-	return s.cfg.Settled()
-}
 
 func (w *waiters) poke() { notify.Ring(w.wake) }
 
@@ -64,7 +56,7 @@ func (w *waiters) run() {
 	lastBusy := time.Now()
 	for {
 		// Get the channels before stepping the requests, so that no event is missed.
-		committed := w.s.nextCommit()
+		committed := w.s.cfg.Settled()
 		news := w.s.cfg.News()
 		now := time.Now()
 

@@ -132,7 +132,7 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 // a shutdown has left. Waiting for the transfer could make it time out, which would cause gaps.
 func (k *manager) tooLateFor(no terms.Section) bool {
 	cfg := &k.t.cfg
-	return cfg.OutOfTime != nil && cfg.OutOfTime() && cfg.Window.SectionEntries(no) > groupRequests/groupSections
+	return cfg.OutOfTime() && cfg.Window.SectionEntries(no) > groupRequests/groupSections
 }
 
 // reopen serves a closing section again. This is unsafe and exists only for Bugs.ReopenClosing.

@@ -19,7 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Config configures a Table. All fields except Resident, DialPeer, OutOfTime and Bugs are required.
+// Config configures a Table. All fields except DialPeer and Bugs are required.
 type Config struct {
 	// The leader supplies ClusterID, Set, Session, Spaces and Sections when the session starts.
 	ClusterID, Set string
@@ -171,7 +171,7 @@ func (t *Table) updateSpaces(all []terms.Space) {
 		next := old.withSpaces(all, t.cfg.Steps)
 		next.resident = make([]bool, len(next.steps))
 		for _, sp := range all {
-			next.resident[sp.ID] = t.cfg.Resident != nil && t.cfg.Resident(sp)
+			next.resident[sp.ID] = t.cfg.Resident(sp)
 		}
 		t.spaces.Store(next)
 	}
