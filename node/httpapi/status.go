@@ -85,10 +85,7 @@ func (a *API) collectStatus(ctx context.Context) (*answers.Console, missingrange
 		return nil, nil, err
 	}
 	t := c.Routes()
-	owned := func(set string) []string {
-		return sets.Texts(sets.Live(sets.Normal(t.Map.Owned(set)), t.Spaces), t.Spaces)
-	}
-	assigned := missingranges.BySet{sets.Unassigned: owned(sets.Unassigned)}
+	assigned := missingranges.BySet{sets.Unassigned: health.Assigned(t, sets.Unassigned)}
 	s := &answers.Console{Cluster: t.Cluster, ClusterID: t.ClusterID, MapVersion: t.Map.Version, Moves: []answers.ConsoleMove{}}
 	var asked sync.WaitGroup
 	asked.Go(func() { s.Sets = a.collectSets(ctx, t.Sets) })
@@ -98,7 +95,7 @@ func (a *API) collectStatus(ctx context.Context) (*answers.Console, missingrange
 	asked.Wait()
 	for i := range s.Sets {
 		set := &s.Sets[i]
-		assigned[set.Name] = owned(set.Name)
+		assigned[set.Name] = health.Assigned(t, set.Name)
 		s.RouteVersion = max(s.RouteVersion, set.RouteVersion)
 		if len(set.Ranges) == 0 && set.Said.Leader() == nil {
 			// No store with data may have answered. An empty list would say that the Set owns nothing.
@@ -120,35 +117,12 @@ func (a *API) collectSets(ctx context.Context, all []*router.SetRoutes) []answer
 	return found
 }
 
-// collectSetStatus queries all stores of a Set, because any of them may be the only one running.
 func (a *API) collectSetStatus(ctx context.Context, routes *router.SetRoutes) answers.ConsoleSet {
-	type answer struct {
-		addr string
-		set  *seqpb.SetStatus
+	said, _ := health.Gather(ctx, routes.Name, routes.Stores, a.askStore)
+	if said.SetStatus == nil {
+		said.SetStatus = health.FromRoutes(routes)
 	}
-	said := make(chan answer, len(routes.Stores))
-	for _, addr := range routes.Stores {
-		go func() { said <- answer{addr, a.askStore(ctx, addr)} }()
-	}
-	var best *seqpb.SetStatus
-	heard := map[string]bool{}
-	for range routes.Stores {
-		n := <-said
-		if n.set == nil {
-			continue
-		}
-		heard[n.addr] = true
-		if best == nil || leads(n.set, n.addr) {
-			best = n.set
-		}
-		if leads(n.set, n.addr) {
-			return setOf(best, nil)
-		}
-	}
-	if best == nil {
-		return setOf(health.FromRoutes(routes), nil)
-	}
-	return setOf(best, heard)
+	return answers.ConsoleSetOf(said)
 }
 
 func (a *API) askStatus(ctx context.Context, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
@@ -162,41 +136,18 @@ func (a *API) askStatus(ctx context.Context, addr string, q *seqpb.StatusRequest
 	return conn.Status(ctx, q)
 }
 
-func (a *API) askStore(ctx context.Context, addr string) *seqpb.SetStatus {
+// askStore returns a store's own view. Only the store itself can say that it leads, because the others
+// may have outdated information.
+func (a *API) askStore(ctx context.Context, addr string) (*seqpb.StatusReply, error) {
 	rep, err := a.askStatus(ctx, addr, &seqpb.StatusRequest{Local: true})
-	if err != nil || len(rep.Sets) != 1 {
-		return nil
-	}
-	return rep.Sets[0]
-}
-
-// leads reports whether the store at addr is the Raft leader. The status must come from
-// that store itself, because other stores may have outdated information.
-func leads(s *seqpb.SetStatus, addr string) bool {
-	for _, n := range s.Stores {
-		if n.Addr == addr {
-			return n.Role == roleLeader
-		}
-	}
-	return false
-}
-
-const roleLeader = "leader"
-
-// setOf converts a Set's status for the console. If the leader did not answer, the caller passes
-// the addresses of the stores that did; otherwise it passes nil.
-func setOf(pb *seqpb.SetStatus, heard map[string]bool) answers.ConsoleSet {
-	said := health.Set{SetStatus: pb}
-	if heard != nil {
-		said.Silent = map[string]bool{}
-		for _, n := range pb.Stores {
-			said.Silent[n.Id] = !heard[n.Addr]
-			if n.Role == roleLeader {
-				n.Role = "follower"
+	for _, set := range rep.GetSets() {
+		for _, store := range set.Stores {
+			if store.Role == "leader" && store.Addr != addr {
+				store.Role = "follower"
 			}
 		}
 	}
-	return answers.ConsoleSetOf(said)
+	return rep, err
 }
 
 // moves returns the migrations in progress. It returns none if the Set that tracks migrations is

@@ -165,8 +165,7 @@ func (v *View) list(ctx context.Context, a *app.App) ([]answers.Move, error) {
 
 func listOf(t *client.Table) (list []*seqpb.SetSummary) {
 	for _, s := range t.Sets {
-		ranges := sets.Texts(sets.Live(sets.Normal(t.Map.Owned(s.Name)), t.Spaces), t.Spaces)
-		list = append(list, &seqpb.SetSummary{Name: s.Name, Ranges: ranges, Stores: s.Stores})
+		list = append(list, &seqpb.SetSummary{Name: s.Name, Ranges: health.Assigned(t, s.Name), Stores: s.Stores})
 	}
 	return list
 }

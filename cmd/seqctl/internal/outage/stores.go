@@ -14,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/sets"
 )
 
 // Routes returns the route table of a node in --server, which needs no quorum.
@@ -47,7 +46,7 @@ func AskStores(ctx context.Context, a *app.App) (rep *seqpb.StatusReply, silent 
 			}
 			if len(set.Ranges) == 0 && (silence != nil || set.Sections == 0) {
 				// No store with data has answered. An empty list would say that the Set owns nothing.
-				set.Ranges = sets.Texts(sets.Live(sets.Normal(t.Map.Owned(routes.Name)), t.Spaces), t.Spaces)
+				set.Ranges = health.Assigned(t, routes.Name)
 			}
 			rep.Sets[i] = set
 		})
@@ -89,39 +88,21 @@ func (s *Silence) Error() string { return "set " + s.Set + " " + s.What() }
 func AskSet(ctx context.Context, a *app.App, s *seqpb.SetSummary) (*seqpb.SetStatus, *Silence) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, SetTimeout(a))
-	var asked sync.WaitGroup
-	defer asked.Wait()
 	defer cancel()
-	type result struct {
-		rep *seqpb.StatusReply
-		err error
+	said, failures := health.Gather(ctx, s.Name, s.Stores, func(ctx context.Context, addr string) (*seqpb.StatusReply, error) {
+		return askStatus(ctx, a, addr)
+	})
+	if said.SetStatus != nil {
+		return said.SetStatus, nil
 	}
-	// Query all stores concurrently, so that an unresponsive one does not block the others.
-	results := make(chan result, len(s.Stores))
-	for _, addr := range s.Stores {
-		asked.Go(func() {
-			rep, err := askStatus(ctx, a, addr)
-			results <- result{rep, err}
-		})
-	}
-	var best health.Set
 	silence := &Silence{Set: s.Name, Stores: s.Stores, Cause: "no store belongs to the Set"}
 	slowStores := 0
-	for range s.Stores {
-		r := <-results
-		switch {
-		case limits.AcceptedButSilent(r.err):
+	for _, err := range failures {
+		if limits.AcceptedButSilent(err) {
 			slowStores++
-		case r.err != nil:
-			silence.Cause = causeOf(r.err)
-		case len(r.rep.Sets) > 0 && r.rep.Sets[0].Name == s.Name: // Another Set may have the address now.
-			if best.SetStatus = r.rep.Sets[0]; best.Leader() != nil {
-				return best.SetStatus, nil
-			}
+		} else {
+			silence.Cause = causeOf(err)
 		}
-	}
-	if best.SetStatus != nil {
-		return best.SetStatus, nil
 	}
 	silence.Slow, silence.Waited = slowStores > len(s.Stores)/2, time.Since(began).Round(100*time.Millisecond)
 	return nil, silence
