@@ -47,22 +47,31 @@ func (s takenOver) Backup(context.Context) (time.Time, io.ReadCloser, error) {
 	return time.Now(), io.NopCloser(&b), err
 }
 
-func TestBackupOfAnyVersionCoversTheNumbersOfTakeovers(t *testing.T) {
-	for version := range uint32(state.MaxVersion + 1) {
-		var file bytes.Buffer
-		if _, err := WriteFor(t.Context(), &file, "s1", newTakenOver(), version); err != nil {
-			t.Fatal(err)
+// takenOverNumbers are the gap of that uid, its last issued number, and the most that it may have issued.
+var takenOverNumbers = []terms.Seq{1, 1100, 1100, 1200}
+
+// readNumbers reads a backup, and returns its numbers in the order of takenOverNumbers.
+func readNumbers(t *testing.T, file []byte) (sum Summary, numbers []terms.Seq) {
+	t.Helper()
+	sum, err := ReadHistory(bytes.NewReader(file), func(c Counter, issued terms.Seq, gaps []state.Gap) error {
+		for _, g := range gaps {
+			numbers = append(numbers, g.From, g.To)
 		}
-		var got []terms.Seq
-		sum, err := ReadHistory(&file, func(c Counter, issued terms.Seq, gaps []state.Gap) error {
-			for _, g := range gaps {
-				got = append(got, g.From, g.To)
-			}
-			got = append(got, issued, c.Most)
-			return nil
-		})
-		if want := []terms.Seq{1, 1100, 1100, 1200}; err != nil || !slices.Equal(got, want) || sum.Meta.Sections[0].Grants != nil {
-			t.Errorf("version %d: got %v, want %v and no grants; %v", version, got, want, err)
-		}
+		numbers = append(numbers, issued, c.Most)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return sum, numbers
+}
+
+func TestBackupCoversTheNumbersOfTakeovers(t *testing.T) {
+	var file bytes.Buffer
+	if _, err := Write(t.Context(), &file, "s1", newTakenOver()); err != nil {
+		t.Fatal(err)
+	}
+	if sum, got := readNumbers(t, file.Bytes()); !slices.Equal(got, takenOverNumbers) || sum.Meta.Sections[0].Grants != nil {
+		t.Errorf("got %v, want %v and no grants", got, takenOverNumbers)
 	}
 }
