@@ -7,10 +7,7 @@ import (
 	"reflect"
 	"time"
 
-	kitex "github.com/cloudwego/kitex/client"
-
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
-	"github.com/seqsvr/seqsvr/internal/controlforms"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/slowlog"
@@ -46,7 +43,7 @@ type adminForwarder struct {
 
 func newAdminForwarder(as rpc.Dialer, node string, leader func() string, addrs []string) *adminForwarder {
 	f := &adminForwarder{node: node, leader: leader, stores: addrs, conns: leaderconn.New(as.Admin)}
-	f.unaryCalls = unaryCallsOf(f)
+	f.unaryCalls = unaryCalls{admin.NewCalls(f), setadmin.NewCalls(f), control.NewCalls(f)}
 	return f
 }
 
@@ -61,10 +58,6 @@ type (
 	controlCalls  = control.Calls
 )
 
-func unaryCallsOf(c kitex.Client) unaryCalls {
-	return unaryCalls{admin.NewCalls(c), setadmin.NewCalls(c), control.NewCalls(c)}
-}
-
 type (
 	args   interface{ GetFirstArgument() any }
 	result interface {
@@ -74,7 +67,6 @@ type (
 )
 
 var (
-	adminMethods    = admin.NewServiceInfo().Methods
 	setAdminMethods = setadmin.NewServiceInfo().Methods
 	controlMethods  = control.NewServiceInfo().Methods
 )
@@ -128,11 +120,8 @@ func (f *adminForwarder) Call(ctx context.Context, method string, request, respo
 	return f.callStore(ctx, adminrpc.RetryOf(request.(args).GetFirstArgument()), remoteCall(method, request, response))
 }
 
-// Status answers requests for traffic samples and for the busiest keys locally, and forwards all others.
+// Status answers requests for traffic samples locally, and forwards all others.
 func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
-	if q.GetTop() {
-		return controlforms.ServeTop(ctx, f)
-	}
 	if q.GetTraffic() {
 		return &seqpb.StatusReply{Traffic: f.traffic.Samples()}, nil
 	}
@@ -148,7 +137,7 @@ func (f *adminForwarder) Top(context.Context, *seqpb.TopRequest) (*seqpb.TopRepl
 	}, nil
 }
 
-// recordEvent adds an entry to the audit log. Stores of older releases ignore it.
+// recordEvent adds an entry to the audit log.
 func (f *adminForwarder) recordEvent(ctx context.Context, e *seqpb.Event) error {
 	rep, err := f.RecordEvent(ctx, &seqpb.RecordEventRequest{Event: e})
 	if err == nil && leaderconn.Transient(rep.GetRefusal()) {

@@ -142,8 +142,6 @@ func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply
 		// The reply is from an unrelated cluster. Ignore it; the AllocSvr reports the mismatch.
 	case reply.Set != cfg.Set:
 		err = refusedf("it has set: %s, but peers or join name a node of Set %s: correct set, or create a new Set with seqsvr init --set", cfg.Set, reply.Set)
-	case reply.Node == "":
-		a.admitted.Store(true) // Stores of version 0.3.0 or older send no member list.
 	case reply.Members != nil && reply.Members.Term >= own.Term:
 		if err = a.checkMemberList(ctx, own, reply.Members.List); err == nil && !a.admitted.Swap(true) {
 			a.warnAboutPeers(reply.Members.List)

@@ -95,7 +95,6 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	undo.add(s.Node.Kill)
 	identity.node.Store(s.Node)
 	s.admin = &storeAdmin{Service: s.Admin(), node: s.Node, id: cfg.ID, conns: leaderconn.New(as.Admin)}
-	s.admin.unaryCalls = unaryCallsOf(s.admin)
 	undo.add(s.admin.conns.Close)
 	if s.rpc, err = rpc.Serve(cfg.RPC, rpc.Services{
 		Seq: s.Leader().Routes(), Store: s.Leader().Store(), Admin: s.admin, Sets: s.Moves(), SetAdmin: s.admin, Control: s.admin,

@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/internal/backupsource"
 	"github.com/seqsvr/seqsvr/storesvr/internal/offsite"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -27,12 +26,6 @@ type backupSource struct {
 	*raftnode.Group
 	node *Node
 }
-
-var (
-	_ backupsource.Measured = backupSource{}
-	_ backupsource.Replica  = backupSource{}
-	_ backupsource.Follower = backupSource{}
-)
 
 // AwaitCurrent waits until this store has applied everything that the leader had applied at the
 // time of the call. A follower must ask the leader for its index, because receiving heartbeats does

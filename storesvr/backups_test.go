@@ -103,7 +103,7 @@ func TestOutOfServiceSetAllowsExportButRejectsBackup(t *testing.T) {
 	simulate(t, 1, func(c *Config) { c.FoundClosed = true }, func(t *testing.T, g *group) {
 		for _, transient := range []bool{false, true} {
 			var stream backupRecorder
-			if err := g.leader().admin.Backup(&seqpb.BackupRequest{Transient: transient}, &stream); err != nil || len(stream.chunks) == 0 {
+			if err := g.leader().admin.Backup(&seqpb.BackupRequest{Transient: transient, MaxVersion: state.MaxVersion}, &stream); err != nil || len(stream.chunks) == 0 {
 				t.Fatalf("transient=%v: %d chunks, error %v", transient, len(stream.chunks), err)
 			}
 			refusal := stream.chunks[0].GetRefusal().GetMessage()
@@ -114,13 +114,26 @@ func TestOutOfServiceSetAllowsExportButRejectsBackup(t *testing.T) {
 	})
 }
 
+func TestBackupIsRefusedToASeqctlThatCannotReadIt(t *testing.T) {
+	simulate(t, 1, nil, func(t *testing.T, g *group) {
+		for _, version := range []uint32{0, state.MinVersion - 1, state.MaxVersion} {
+			var stream backupRecorder
+			testenv.Must(t, g.leader().admin.Backup(&seqpb.BackupRequest{MaxVersion: version}, &stream))
+			first := stream.chunks[0]
+			refused := strings.Contains(first.GetRefusal().GetMessage(), "upgrade its binary")
+			if refused != (version < state.MinVersion) || refused != (len(first.Data) == 0) {
+				t.Errorf("version %d: %d bytes and the refusal %v", version, len(first.Data), first.Refusal)
+			}
+		}
+	})
+}
+
 func TestOnlyABackupThatWasServedIsAuditedAsOne(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		request := func(n *Node, transient bool) {
-			testenv.Must(t, n.admin.Backup(&seqpb.BackupRequest{Transient: transient}, &backupRecorder{}))
+			testenv.Must(t, n.admin.Backup(&seqpb.BackupRequest{Transient: transient, MaxVersion: state.MaxVersion}, &backupRecorder{}))
 			time.Sleep(5 * time.Second)
 		}
-		time.Sleep(time.Minute) // The audit log needs the newest cluster version.
 		request(g.follower(), false)
 		request(g.leader(), true)
 		request(g.leader(), false)

@@ -3,7 +3,6 @@ package storesvr
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/google/uuid"
@@ -41,10 +40,7 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 		if g.ClusterID == "" {
 			g.ClusterID = uuid.NewString()
 		}
-		var err error
-		if todo, err = n.createSpaces(ctx, g); err != nil {
-			return nil, err
-		}
+		todo = createSpaces(g)
 		if cfg.InitialAdmin != "" {
 			todo = append(todo, state.PutUser{User: access.User{Name: cfg.InitialAdmin, Role: access.Admin}, Key: access.NewToken()})
 		}
@@ -67,10 +63,10 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 			// ranges.
 			g.Ranges = sets.Normal(p.Map.Owned(cfg.Set))
 		}
-		todo = append(todo, g)
-		if rep.ClusterVersion > 1 {
-			todo = append(todo, state.SetVersion{Version: rep.ClusterVersion})
+		if err := state.CheckMinVersion(p.Home, rep.ClusterVersion); err != nil {
+			return nil, err
 		}
+		todo = []state.Command{g, state.SetVersion{Version: rep.ClusterVersion}}
 		users, err := access.DecodeUsers(rep.Users)
 		if err != nil {
 			return nil, err
@@ -84,22 +80,17 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 }
 
 // createSpaces returns the first commands of a new cluster, which create the spaces in g.
-func (n *Node) createSpaces(ctx context.Context, g state.Genesis) ([]state.Command, error) {
-	firstExact := slices.IndexFunc(g.Spaces, func(s terms.Space) bool { return s.Exact })
-	if firstExact < 0 {
-		return []state.Command{g.OwningAll()}, nil
-	}
-	if err := n.group.CheckMembersSupport(ctx, state.RoundVersion); err != nil {
-		return nil, fmt.Errorf("an exact space is declared, so all stores must support cluster version %d: %w", state.RoundVersion, err)
-	}
+func createSpaces(g state.Genesis) []state.Command {
 	// Spaces from the first exact one on are added as seqctl would add them. A node may then omit
-	// them from its configuration, as it must if its release cannot parse the declaration.
-	initial := max(firstExact, 1)
-	added := g.Spaces[initial:]
-	g.Spaces = g.Spaces[:initial]
-	todo := []state.Command{g.OwningAll(), state.SetVersion{Version: state.RoundVersion}}
+	// them from its configuration.
+	var added []terms.Space
+	if firstExact := slices.IndexFunc(g.Spaces, func(s terms.Space) bool { return s.Exact }); firstExact >= 0 {
+		initial := max(firstExact, 1)
+		g.Spaces, added = g.Spaces[:initial], g.Spaces[initial:]
+	}
+	todo := []state.Command{g.OwningAll(), state.SetVersion{Version: state.MinVersion}}
 	for _, space := range added {
 		todo = append(todo, state.AddSpace{Space: space})
 	}
-	return todo, nil
+	return todo
 }

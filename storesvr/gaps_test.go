@@ -100,35 +100,26 @@ func (g *group) setStatus() *seqpb.SetStatus {
 
 func TestLossOfManySectionsSettlesInFewCommands(t *testing.T) {
 	const sections = 256
-	for version, most := range map[uint32]uint64{state.SettleManyVersion: 10, state.GrantVersion: 3 * sections} {
-		simulate(t, 1, func(c *Config) { c.Sections = sections }, func(t *testing.T, g *group) {
-			if version < state.SettleManyVersion { // An idle old node holds the cluster version back.
-				g.mustPropose(state.SetDraining{Node: "old", Draining: true})
-				g.attach(oldHello("old"))
-			}
-			g.loseAfterOneKeyPerSection("a1", sections)
-			time.Sleep(time.Minute)
-			if s := g.setStatus(); s.UnsettledEpochs != sections || s.UnsettledMs < 55_000 || s.UnsettledMs > 60_000 {
-				t.Errorf("without a next owner: %d epochs, the oldest of %d ms", s.UnsettledEpochs, s.UnsettledMs)
-			}
-			if got := g.leader().group.ClusterVersion(); (got >= state.SettleManyVersion) != (version == state.SettleManyVersion) {
-				t.Fatalf("cluster version %d", got)
-			}
-			before := g.leader().group.Raft().LastIndex()
-			g.attach(hello("a2"))
-			time.Sleep(5 * time.Second)
-			if s, entries := g.setStatus(), g.leader().group.Raft().LastIndex()-before; s.UnsettledEpochs != 0 || s.UnsettledMs != 0 || entries > most {
-				t.Errorf("version %d: %d epochs of %d ms remain after %d entries", version, s.UnsettledEpochs, s.UnsettledMs, entries)
-			}
-			testenv.Must(t, g.leader().group.Read(func(st *state.State) {
-				for sec := range uint64(sections) {
-					if r, _ := st.Keys.Get(uid(sec * 256)); r.Floor != 100 || !r.HoleAtFloor {
-						t.Fatalf("version %d, section %d: %+v", version, sec, r)
-					}
+	simulate(t, 1, func(c *Config) { c.Sections = sections }, func(t *testing.T, g *group) {
+		g.loseAfterOneKeyPerSection("a1", sections)
+		time.Sleep(time.Minute)
+		if s := g.setStatus(); s.UnsettledEpochs != sections || s.UnsettledMs < 55_000 || s.UnsettledMs > 60_000 {
+			t.Errorf("without a next owner: %d epochs, the oldest of %d ms", s.UnsettledEpochs, s.UnsettledMs)
+		}
+		before := g.leader().group.Raft().LastIndex()
+		g.attach(hello("a2"))
+		time.Sleep(5 * time.Second)
+		if s, entries := g.setStatus(), g.leader().group.Raft().LastIndex()-before; s.UnsettledEpochs != 0 || s.UnsettledMs != 0 || entries > 10 {
+			t.Errorf("%d epochs of %d ms remain after %d entries", s.UnsettledEpochs, s.UnsettledMs, entries)
+		}
+		testenv.Must(t, g.leader().group.Read(func(st *state.State) {
+			for sec := range uint64(sections) {
+				if r, _ := st.Keys.Get(uid(sec * 256)); r.Floor != 100 || !r.HoleAtFloor {
+					t.Fatalf("section %d: %+v", sec, r)
 				}
-			}))
-		})
-	}
+			}
+		}))
+	})
 }
 
 // With this lease, each loss comes before the next owner has had its time to load the keys.
@@ -148,7 +139,7 @@ func TestLossesInQuickSuccessionDoNotPileUp(t *testing.T) {
 		var most uint32
 		for i := range 16 {
 			g.loseAfterOneKeyPerSection(fmt.Sprint("a", i), 16)
-			g.leader().leader.Gate().NoteCallers()
+			g.leader().leader.Throttle().NoteCallers()
 			most = max(most, g.setStatus().UnsettledEpochs)
 		}
 		if most > 10*16 {

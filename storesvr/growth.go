@@ -34,8 +34,7 @@ func (n *Node) flushGrowth(ctx context.Context) {
 		// A new peak allocation rate is saved immediately. Otherwise, a backup taken from a stopped
 		// store's files would understate the rate.
 		faster := note.Growth.PeakAt(now) > st.Recovery.Growth.PeakAt(now)*5/4
-		due = st.ClusterVersion() >= state.RecoveryVersion &&
-			(faster || note.Growth.Total > st.Recovery.Growth.Total+growthUnrecorded || st.Untouched > st.Recovery.Floor)
+		due = faster || note.Growth.Total > st.Recovery.Growth.Total+growthUnrecorded || st.Untouched > st.Recovery.Floor
 	})
 	if due {
 		_, _ = n.leader.Decree(ctx, note)

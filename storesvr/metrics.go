@@ -8,9 +8,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
-	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -127,7 +127,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 			gauge(descBackupAge, time.Since(made).Seconds())
 		}
 	}
-	if f, ok := n.st.Keys.(statefile.Backend[*state.Meta]); ok {
+	if f, ok := n.st.Keys.(durable.FileBackend); ok {
 		gauge(descDirty, float64(f.Dirty()))
 		count, took := f.Flushes()
 		ch <- prometheus.MustNewConstSummary(descFlush, count, took.Seconds(), nil)

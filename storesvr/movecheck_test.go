@@ -32,11 +32,8 @@ func TestMigrationIsRejectedIfTargetHasOldVersionOrFullDisk(t *testing.T) {
 		}{
 			"a leader of an older version":   {leader, older, `store ` + leader + ` of set "s2" uses migration protocol 1, this one needs 2: upgrade it first`},
 			"a follower of an older version": {follower, older, `store ` + follower + ` of set "s2" uses migration protocol 1, this one needs 2: upgrade it first`},
-			"a follower that cannot tell": {follower, func(r *seqpb.PartStateReply) {
-				*r = seqpb.PartStateReply{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_NOT_LEADER}}
-			}, `store ` + setNodeAddr("s2", follower) + ` of set "s2" uses migration protocol 0`},
-			"a full disk at the leader": {leader, full, `the disk of store ` + leader + ` of set "s2" has 0 MB free, and at least 60 keys need`},
-			"a full disk at a follower": {follower, full, `the disk of store ` + follower + ` of set "s2" has 0 MB free, and at least 60 keys need`},
+			"a full disk at the leader":      {leader, full, `the disk of store ` + leader + ` of set "s2" has 0 MB free, and at least 60 keys need`},
+			"a full disk at a follower":      {follower, full, `the disk of store ` + follower + ` of set "s2" has 0 MB free, and at least 60 keys need`},
 		} {
 			w.onPartState(func(r *seqpb.PartStateReply) error {
 				r.FreeBytes = room

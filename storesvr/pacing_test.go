@@ -83,7 +83,7 @@ func TestLeadersBulkWorkGivesWayToWaitingCallers(t *testing.T) {
 				ClusterId: a.welcome.ClusterId, Pass: a.welcome.Pass, Batch: codec.EncodeCommand(nil, b), Waiting: waiting,
 			})
 			testenv.Must(t, err)
-			if busy := l.leader.Gate().Busy(); rep.Refusal != nil || busy != (waiting > 0) {
+			if busy := l.leader.Throttle().Busy(); rep.Refusal != nil || busy != (waiting > 0) {
 				t.Errorf("with %d callers, the throttle is busy: %v; %v", waiting, busy, rep.Refusal)
 			}
 		}

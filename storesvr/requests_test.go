@@ -130,23 +130,6 @@ func TestMigrationTellsTheTargetSetWhatTheSourceHasEvicted(t *testing.T) {
 	})
 }
 
-func TestRaisingTheClusterVersionExpiresNoRequestID(t *testing.T) {
-	simulate(t, 1, nil, func(t *testing.T, g *group) {
-		h := hello("old")
-		h.MaxVersion = state.RoundVersion
-		old, a := g.attach(h), g.attach(hello("new"))
-		g.mustPropose(state.SetVersion{Version: state.RoundVersion})
-		g.mustPropose(state.SetExact{Space: "uid", Exact: true, NowMS: time.Now().UnixMilli()})
-		time.Sleep(idlePeriod)
-		ops := ownIDs(1, manyIDs)
-		a.requireOutcomes(t, ops, outcomes{issued: len(ops)})
-		g.settlesAtVersion(state.RoundVersion, "with an old AllocSvr")
-		old.crash()
-		g.settlesAtVersion(state.MaxVersion, "after the upgrade")
-		a.requireOutcomes(t, ops, outcomes{replayed: len(ops)})
-	})
-}
-
 func TestRequestIDsLastTheirWindowAcrossRestartsAndElections(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")

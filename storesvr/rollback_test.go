@@ -5,25 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
-
-func TestGracefulStopMergesTheJournalOnlyWhileARollbackTo040IsPossible(t *testing.T) {
-	const keys = 100
-	for version, want := range map[uint32]int{state.RoundVersion: 0, state.AgeVersion: keys} {
-		g := newRealGroup(t, 1, nil)
-		w := newWriter(t, g.leader()) // Its session has no stream, so the version does not rise by itself.
-		w.propose(state.SetVersion{Version: version})
-		w.extend(0, keys, 10)
-		g.stop("n1")
-		n := g.mustStart("n1")
-		if got := n.st.Keys.(statefile.Backend[*state.Meta]).Dirty(); got != want {
-			t.Errorf("cluster version %d: the journal has %d changes, want %d", version, got, want)
-		}
-	}
-}
 
 func TestLogEntryOfANewerReleaseIsNotCalledDamaged(t *testing.T) {
 	g := newRealGroup(t, 1, nil)

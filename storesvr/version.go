@@ -2,7 +2,6 @@ package storesvr
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"go.uber.org/zap"
@@ -24,7 +23,8 @@ const versionRetryRepeats = 3
 func (n *Node) enableVersion(ctx context.Context, log *zap.Logger) {
 	reason := ""
 	for pauses := 0; n.group.ClusterVersion() < state.MaxVersion; pauses++ {
-		err := n.checkOtherSets(ctx)
+		// The directory Set is raised last, because the other Sets read its data.
+		err := n.moves.CheckOtherSets(ctx, state.MaxVersion)
 		if err == nil {
 			err = n.leader.EnableVersion(ctx, state.MaxVersion)
 		}
@@ -40,30 +40,4 @@ func (n *Node) enableVersion(ctx context.Context, log *zap.Logger) {
 			log.Info("cluster version not raised yet", zap.String("reason", reason))
 		}
 	}
-}
-
-// checkOtherSets returns an error until every other Set has enabled the newest cluster version. The
-// directory Set must be upgraded last, because the other Sets read its data.
-func (n *Node) checkOtherSets(ctx context.Context) error {
-	var names []string
-	if err := n.group.Read(func(st *state.State) {
-		if st.Directory != nil {
-			names = st.Published.Map.Sets
-		}
-	}); err != nil {
-		return err
-	}
-	for _, set := range names {
-		if set == n.cfg.Set {
-			continue
-		}
-		rep, err := n.moves.CheckQuorum(ctx, set, n.moves.Addresses(set))
-		if err != nil {
-			return err
-		}
-		if rep.ClusterVersion < state.MaxVersion {
-			return fmt.Errorf("set %q is still at cluster version %d", set, max(1, rep.ClusterVersion))
-		}
-	}
-	return nil
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/chaos/sim/random"
 	"github.com/seqsvr/seqsvr/internal/clock"
-	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -44,7 +44,7 @@ const (
 // Cluster is a simulated cluster. It runs inside a testing/synctest bubble, on simulated time.
 type Cluster struct {
 	evicted    atomic.Uint64
-	fileCounts statefile.Counts
+	fileCounts disk.Counts
 	// streamed counts the batches that were answered over a commit stream.
 	streamed atomic.Int64
 	// overlapCrashes counts the leaders that crashed while their commits overlapped.

@@ -176,7 +176,7 @@ type Report struct {
 	resumed int
 }
 
-// pathCounts tells how often a run took production's optional paths; see statefile.Counts and
+// pathCounts tells how often a run took production's optional paths; see disk.Counts and
 // the counters of Cluster.
 type pathCounts struct{ readAhead, checkpoints, flushes, streamed, overlapCrashes int64 }
 

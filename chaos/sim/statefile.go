@@ -8,12 +8,10 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/chaos/sim/random"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
-	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // thresholds decide when a store on real files reads ahead, checkpoints and flushes. A zero field
@@ -45,15 +43,13 @@ func thresholdsOf(seed uint64, store string) thresholds {
 // openStorage opens a machine's disk for a new process.
 func (c *Cluster) openStorage(h *storeHost, cfg storesvr.Config) (durable.Storage, error) {
 	at := thresholdsOf(c.opt.Seed, h.id)
-	cfg.StateFile = disk.Options{FlushKeys: at.flushKeys, Spread: func() float64 { return at.flushSpread }}
+	cfg.StateFile = disk.Options{
+		FlushKeys: at.flushKeys, Spread: func() float64 { return at.flushSpread },
+		ReadAheadBytes: at.readAheadBytes, CheckpointWrites: at.checkpointWrites, Counts: &c.fileCounts,
+	}
 	storage, err := h.disk.open(cfg)
 	if err != nil {
 		return storage, err
-	}
-	if file, ok := storage.Keys.(statefile.Tunable); ok {
-		*statefile.TuningOf(file) = statefile.Tuning{
-			ReadAheadBytes: at.readAheadBytes, CheckpointWrites: at.checkpointWrites, Counts: &c.fileCounts,
-		}
 	}
 	if !h.standalone {
 		storage.Keys = c.watchKeys(storage.Keys, h.set.name)
@@ -65,7 +61,7 @@ func (c *Cluster) openStorage(h *storeHost, cfg storesvr.Config) (durable.Storag
 // only if the backend has them.
 func (c *Cluster) watchKeys(keys durable.Backend, set string) durable.Backend {
 	watched := watchedKeys{keys, set, c}
-	if file, ok := keys.(statefile.Backend[*state.Meta]); ok {
+	if file, ok := keys.(durable.FileBackend); ok {
 		return watchedFile{watched, file}
 	}
 	return watched
@@ -73,10 +69,10 @@ func (c *Cluster) watchKeys(keys durable.Backend, set string) durable.Backend {
 
 type watchedFile struct {
 	watchedKeys
-	statefile.Backend[*state.Meta]
+	durable.FileBackend
 }
 
-var _ statefile.Backend[*state.Meta] = watchedFile{}
+var _ durable.FileBackend = watchedFile{}
 
 // padStateFiles creates idle keys, so that the records take one page of state.db or a tree of pages,
 // depending on the seed. bbolt stores a smaller bucket inline, where read-ahead does not search for

@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/node/cluster"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestMoveLeaderMakesEachStoreLeadAndSkipsNoNumber(t *testing.T) {
@@ -16,9 +15,4 @@ func TestMoveLeaderMakesEachStoreLeadAndSkipsNoNumber(t *testing.T) {
 	}
 	expectCurrent(t, server, "room", 4)
 	expectRun(t, server, "", "nodes move-leader s9", 1, `there is no store "s9"`)
-}
-
-func TestMoveLeaderReportsAnOlderLeaderThatIgnoresIt(t *testing.T) {
-	s := scripted(t, replies{"Status": {healthy()}, "Rebalance": {&seqpb.RebalanceReply{}}})
-	expectRun(t, s.addr, "", "nodes move-leader n2", 1, "cannot move the leadership")
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -240,28 +239,4 @@ func TestImportRefusesBlanksOnlyAroundNames(t *testing.T) {
 	if _, _, says := ctl(server, "import", "--dry-run", (&tableDisaster{t: t, dir: t.TempDir()}).write("uids.csv", " 7 ,1\n")); says != "" {
 		t.Errorf("a uid has no blanks, but the import says: %s", says)
 	}
-}
-
-func TestReleasedSeqctlAddsTheMarginToAnExemptSpace(t *testing.T) {
-	testenv.Long(t)
-	t.Parallel()
-	bin, err := exec.CommandContext(t.Context(), "../../scripts/build-release", "05462bfd").Output()
-	testenv.Must(t, err)
-	released := func(server string, args ...string) {
-		t.Helper()
-		args = append([]string{"--server", server, "--timeout", "1m"}, args...)
-		seqctl := filepath.Join(strings.TrimSpace(string(bin)), "seqctl")
-		if out, err := exec.CommandContext(t.Context(), seqctl, args...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
-	}
-	d := newTableDisaster(t)
-	server, file := d.startEmpty(1).Endpoints().RPC, filepath.Join(t.TempDir(), "2.seqbackup")
-	d.run(server, d.restore)
-	d.expectNext(server, "chat", "old=61")
-	released(server, "backup", file)
-
-	server = d.startEmpty(1).Endpoints().RPC
-	released(server, "restore", "--yes", "--margin", "100", file)
-	d.expectNext(server, "chat", "old=1162", "new=1101")
 }

@@ -90,16 +90,3 @@ func TestTokenIsKeptUnderAnotherNameIfTheOutcomeIsUnknown(t *testing.T) {
 		t.Errorf("exit %d with %s: %s", code, kept, errs)
 	}
 }
-
-func TestRotationAdviceIsSafeWithALeaderOfRelease040(t *testing.T) {
-	for _, c := range []struct{ args, refusal, want string }{
-		{"user rotate im", `the former token of "im" is still valid: run seqctl user rotate im --finish first`, "if the new token is lost, run seqctl user rotate im --replace"},
-		{"user rotate im --replace", `a user has no field "cancel_rotation"`, "upgrade the stores first"},
-	} {
-		s := scripted(t, replies{"UserAdd": {&seqpb.UserChangeReply{Refusal: status.Invalid("%s", c.refusal)}}})
-		code, out, errs := ctl(s.addr, strings.Fields(c.args)...)
-		if code != 1 || out != "" || !strings.Contains(errs, c.want) || strings.Contains(errs, "--finish first") || len(s.asked()) != 1 {
-			t.Errorf("%s: exit %d, %q, %q", c.args, code, out, errs)
-		}
-	}
-}

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -22,7 +20,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
-	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -50,7 +47,7 @@ func playDrops(t *testing.T, seed uint64) *dropHistory {
 		dropped := slices.Contains(terms.DroppedNames(l.sets[0].Spaces()), spaceOf(key))
 		switch n := h.random.IntN(12); {
 		case n < 4:
-			h.backUpForAnyRelease(l, n%2)
+			h.backUp(l, n%2)
 		case dropped && n < 6 && beforeDrop != nil:
 			h.prod, beforeDrop, h.forked = h.recovered(beforeDrop), nil, true
 		case dropped:
@@ -67,12 +64,12 @@ func playDrops(t *testing.T, seed uint64) *dropHistory {
 		default:
 			rehearsal := h.recovered(l)
 			h.drop(rehearsal, key)
-			h.backUpForAnyRelease(rehearsal, 0)
+			h.backUp(rehearsal, 0)
 			h.forked = true
 		}
 	}
-	h.backUpForAnyRelease(h.prod, 1)
-	h.backUpForAnyRelease(h.prod, 0)
+	h.backUp(h.prod, 1)
+	h.backUp(h.prod, 0)
 	return h
 }
 
@@ -108,19 +105,6 @@ func (h *dropHistory) drop(l *life, key uint64) {
 		s.Exact, s.Dropped = true, true
 	}))
 	l.publish()
-}
-
-// backUpForAnyRelease writes half of the backups in the format for the seqctl of an older release.
-func (h *dropHistory) backUpForAnyRelease(l *life, set int) {
-	h.backUp(l, set)
-	if h.random.IntN(2) == 0 {
-		return
-	}
-	var b bytes.Buffer
-	s, version := l.sets[set], state.RoundVersion+h.random.Uint32N(state.MaxVersion-state.RoundVersion)
-	_, err := backup.WriteFor(h.Context(), &b, s.Genesis.Set, s.Source(h.now), version)
-	path := h.pick(func(s *saved) bool { return s.made.Equal(h.now) })
-	testenv.Must(h, errors.Join(err, os.WriteFile(path, b.Bytes(), 0o600)))
 }
 
 var namedDrop = regexp.MustCompile(`space (\w+) stays dropped|has dropped space (\w+)`)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -170,7 +169,6 @@ func (r *recovery) checkMembers(ctx context.Context, out io.Writer, dialer rpc.D
 	}
 	slices.Sort(running)
 	for _, node := range slices.Compact(running) {
-		node = cmp.Or(node, "unnamed") // releases up to 0.3.0 do not send their name
 		if !r.exclude.Has(node) {
 			return fmt.Errorf("%[1]s is running, and may have newer data of Set %[2]s: nothing was changed: stop %[1]s, save its data with "+
 				"seqctl backup %[1]s.seqbackup --data DIR, and repeat this command with --backup %[1]s.seqbackup; or give that data up with %[3]s",

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"io"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -14,11 +13,6 @@ import (
 func (r *recovery) readTables(ctx context.Context, out io.Writer, settings *state.Meta) (exempt []terms.SpaceID, err error) {
 	if len(r.counters.Spaces()) == 0 {
 		return nil, nil
-	}
-	if version := settings.ClusterVersion(); version < state.ExemptVersion {
-		return nil, fmt.Errorf("--counters needs data of cluster version %d, and this has version %d: "+
-			"nothing was changed: start the Set's nodes on empty directories with found_closed, and run seqctl restore "+
-			"with --counters", state.ExemptVersion, version)
 	}
 	if err := r.counters.Read(ctx, out, settings, r.Store.Data); err != nil {
 		return nil, err

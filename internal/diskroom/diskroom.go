@@ -37,7 +37,7 @@ func Reserve(storedKeys uint64) uint64 { return reserveMin + storedKeys*reserveP
 // Disk is what a store reports of its disk.
 type Disk struct {
 	Set, Store string
-	// Free is 0 if it is unknown. Reserve is 0 if the store has an older release.
+	// Free is 0 if it is unknown.
 	Free, Reserve uint64
 }
 

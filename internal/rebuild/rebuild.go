@@ -99,11 +99,10 @@ const movesSkipped = 10_000
 
 func (p *Plan) advance(st *state.State) error {
 	st.Closed = "" // otherwise the Close command below could be ignored
+	// The reopenings below need the rules of this release, and no other replica has applied older ones.
+	st.Version = max(st.Version, state.MinVersion)
 	for _, r := range p.Reopens {
-		reopen := state.Reopen{Margin: r.Margin}
-		if st.ClusterVersion() >= state.RecoveryVersion {
-			reopen.Restores = &[]int64{r.TimeMS}
-		}
+		reopen := state.Reopen{Margin: r.Margin, Restores: &[]int64{r.TimeMS}}
 		if len(r.Exempt) > 0 {
 			reopen.Exempt = &r.Exempt
 		}
@@ -111,9 +110,6 @@ func (p *Plan) advance(st *state.State) error {
 			if rep := st.Apply(st.Applied+1, c); rep.Refusal != state.OK {
 				return fmt.Errorf("apply a margin of %d: %v: %s", r.Margin, rep.Refusal, rep.Detail)
 			}
-		}
-		if st.ClusterVersion() < state.RoundVersion {
-			st.SkipDirectoryVersions()
 		}
 		if d := st.Directory; d != nil && len(d.Sets) > 1 {
 			d.LastMove += movesSkipped

@@ -6,7 +6,6 @@ import (
 
 	kitex "github.com/cloudwego/kitex/client"
 
-	"github.com/seqsvr/seqsvr/internal/controlforms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/control"
@@ -174,11 +173,14 @@ func (d Dialer) Admin(addr string) (*AdminConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &AdminConn{link: l, adminCalls: admin.NewCalls(a), setAdminCalls: setadmin.NewCalls(s), Admin: a, SetAdmin: s}
-	current, err := l.carry(control.NewServiceInfo())
-	c.Control = controlFallback{current, controlforms.OldServer(c)}
-	c.controlCalls = control.NewCalls(c.Control)
-	return c, err
+	c, err := l.carry(control.NewServiceInfo())
+	if err != nil {
+		return nil, err
+	}
+	return &AdminConn{
+		link: l, Admin: a, SetAdmin: s, Control: c,
+		adminCalls: admin.NewCalls(a), setAdminCalls: setadmin.NewCalls(s), controlCalls: control.NewCalls(c),
+	}, nil
 }
 
 // Backup streams the Set's state.

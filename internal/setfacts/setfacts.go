@@ -1,6 +1,6 @@
 // Package setfacts derives the facts about a Set that seqctl status and the console show beside its
 // problems. A fact is never a problem, so it does not change the exit status of status --check.
-// What no reachable node reports, for example because it runs an older release, is unknown.
+// What no reachable node reports is unknown.
 package setfacts
 
 import (
@@ -20,18 +20,12 @@ const (
 	unknown = "unknown"
 )
 
-// backupsReportedSince is the first cluster version in which every store reports its own backups.
-const backupsReportedSince = 4
-
 // Set is a Set's status. health.Set implements it.
 type Set interface {
 	GetSections() uint32
 	GetStores() []*seqpb.StoreStatus
 	GetAllocs() []*seqpb.AllocStatus
 	GetExactSpaces() []string
-	GetClusterVersion() uint32
-	GetBackupMs() uint64
-	GetBackupEveryMs() uint64
 	GetClockMs() uint64
 	GetStoredKeys() uint64
 	GetKeysCounted() bool
@@ -173,16 +167,10 @@ func spareAllocs(s Set) int {
 }
 
 func backups(s Set) Backups {
-	allReport := s.GetClusterVersion() >= backupsReportedSince
+	allReport := len(s.GetStores()) > 0
 	var b Backups
 	for _, n := range s.GetStores() {
 		every, age := n.Report.GetBackupEveryMs(), n.Report.GetBackupAgeMs()
-		if every == 0 && n == s.Leader() {
-			every = s.GetBackupEveryMs()
-			if made := s.GetBackupMs(); made != 0 && made < s.GetClockMs() {
-				age = s.GetClockMs() - made
-			}
-		}
 		allReport = allReport && n.Report != nil
 		if every != 0 {
 			b.State = on

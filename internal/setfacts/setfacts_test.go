@@ -45,18 +45,12 @@ func TestSummary(t *testing.T) {
 			[]string{"!tolerates: no failure: it has no spare AllocSvr"},
 		},
 		"during an upgrade": {func(s *seqpb.SetStatus) { s.Stores[1].Version = "0.4.0" }, []string{"versions: 0.4.0 on n2; 0.5.0 on n1, n3"}},
-		"releases without reports": {func(s *seqpb.SetStatus) {
+		"stores without reports": {func(s *seqpb.SetStatus) {
 			s.ClusterVersion, s.ExactSpaces, s.Allocs = 0, nil, s.Allocs[:1]
 			for _, n := range s.Stores {
 				n.Version, n.Report = "", nil
 			}
 		}, []string{"versions: 0.5.0 on n1; unknown on n2, n3", "exact spaces: none", "newest backup: unknown", "certificates: unknown"}},
-		"a release that reports only the leader's backup": {func(s *seqpb.SetStatus) {
-			s.ClusterVersion, s.BackupEveryMs, s.BackupMs = 3, 60_000, s.ClockMs-30_000
-			for _, n := range s.Stores {
-				n.Report = &seqpb.NodeReport{}
-			}
-		}, []string{"newest backup: 30 s old, on n1"}},
 		"neither backups nor TLS": {func(s *seqpb.SetStatus) {
 			for _, n := range s.Stores {
 				n.Report = &seqpb.NodeReport{}

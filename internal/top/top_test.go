@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/controlforms"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -147,10 +146,8 @@ func TestNodesOfAllSetsAreAskedOrNamedAsMissing(t *testing.T) {
 		return list
 	}
 	replies := map[string]*seqpb.StatusReply{
-		"store":      {Sets: []*seqpb.SetStatus{{Allocs: []*seqpb.AllocStatus{{Id: "a1", Addr: "new"}, {Id: "a2", Addr: "old"}}}}},
+		"store":      {Sets: []*seqpb.SetStatus{{Allocs: []*seqpb.AllocStatus{{Id: "a1", Addr: "new"}, {Id: "a2", Addr: "refuses"}}}}},
 		"idle store": {Sets: []*seqpb.SetStatus{{Lost: []*seqpb.AllocStatus{{Id: "a4"}}}}},
-		"new":        {Top: &seqpb.Top{Entries: []*seqpb.TopEntry{{User: "ann", PerSecond: 1}}}},
-		"old":        {Cluster: "chat"},
 	}
 	ask := func(_ context.Context, addr string, _ *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 		if replies[addr] == nil {
@@ -158,8 +155,14 @@ func TestNodesOfAllSetsAreAskedOrNamedAsMissing(t *testing.T) {
 		}
 		return replies[addr], nil
 	}
-	askTop := func(ctx context.Context, addr string) (*seqpb.TopReply, error) {
-		return controlforms.OldServer(statusConn{addr: addr, ask: ask}).Top(ctx, &seqpb.TopRequest{})
+	askTop := func(_ context.Context, addr string) (*seqpb.TopReply, error) {
+		switch addr {
+		case "new":
+			return &seqpb.TopReply{Entries: []*seqpb.TopEntry{{User: "ann", PerSecond: 1}}}, nil
+		case "refuses":
+			return &seqpb.TopReply{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_INVALID, Message: "it takes no samples"}}, nil
+		}
+		return nil, errors.New("no route")
 	}
 	r := Gather(t.Context(), FindNodes(t.Context(), []*seqpb.SetStatus{
 		{Name: "s1", Stores: stores("down", "idle store", "store")},
@@ -167,19 +170,8 @@ func TestNodesOfAllSetsAreAskedOrNamedAsMissing(t *testing.T) {
 		{Name: "s3", Stores: stores("down")},
 		{Name: "s4", Stores: stores("idle store")},
 	}, ask, false, StoresTimeout), askTop, DefaultRows)
-	want := []Missing{{"Set s3", "none of its AllocSvrs is known"}, {"a2", "its release takes no samples"}, {"a3", "no route"}}
+	want := []Missing{{"Set s3", "none of its AllocSvrs is known"}, {"a2", "it takes no samples"}, {"a3", "no route"}}
 	if !slices.Equal(r.Missing, want) || len(r.Users) != 1 || !slices.Equal(r.Lost, []string{"a4"}) {
 		t.Errorf("%+v", r)
 	}
-}
-
-// statusConn is a node that answers only status requests.
-type statusConn struct {
-	controlforms.Conn
-	addr string
-	ask  Ask
-}
-
-func (c statusConn) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
-	return c.ask(ctx, c.addr, q)
 }

@@ -192,12 +192,6 @@ func (s *inspection) checkBackups() {
 	for _, n := range s.Stores {
 		r := n.Report
 		every, age, failure := time.Duration(r.GetBackupEveryMs())*time.Millisecond, time.Duration(r.GetBackupAgeMs())*time.Millisecond, r.GetBackupFailure()
-		if every == 0 && n == s.Leader() { // Releases up to 0.3.0 report only the leader's backups.
-			every, failure = time.Duration(s.BackupEveryMs)*time.Millisecond, s.BackupFailure
-			if s.BackupMs > 0 {
-				age = s.now.Sub(time.UnixMilli(int64(s.BackupMs)))
-			}
-		}
 		uploadAge := time.Duration(r.GetUploadAgeMs()) * time.Millisecond
 		p := Problem{Node: n.Id, Command: "seqctl backup FILE", Why: "The older the backup, the more numbers a restore has to skip."}
 		switch {

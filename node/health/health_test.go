@@ -72,16 +72,18 @@ func TestProblemsAreReportedMostSevereFirst(t *testing.T) {
 		{"nobody to serve", func(s *seqpb.SetStatus) { s.Allocs, s.Unowned = nil, 1024 }, []string{"Set s1 has no AllocSvr"}},
 		{"closed", func(s *seqpb.SetStatus) { s.Closed = "its stores are old copies" }, []string{"Set s1 is closed: its stores are old copies"}},
 		{"stores that differ, and an old backup", func(s *seqpb.SetStatus) {
-			s.BackupEveryMs, s.BackupMs, s.Differ = 60_000, 1, "different counters"
+			s.Stores[0].Report, s.Differ = &seqpb.NodeReport{BackupEveryMs: 60_000, BackupAgeMs: 10_000_000}, "different counters"
 		}, []string{"Set s1: different counters", "Set s1: the newest backup is 2h46m40s old on n1, but the interval is 1m0s"}},
 		{"an old upload, and a store without a bucket", func(s *seqpb.SetStatus) {
-			s.ClusterVersion, s.Stores[1].Report = uploadsReportedSince, &seqpb.NodeReport{}
+			s.Stores[1].Report = &seqpb.NodeReport{}
 			s.Stores[0].Report = &seqpb.NodeReport{BackupEveryMs: 60_000, UploadUrl: "s3://b/c", UploadAgeMs: 600_000}
 		}, []string{
 			"Set s1: the newest upload of n1 is 10m0s old, but the interval is 1m0s",
 			"Set s1: store n2 uploads no backups, although others upload to s3://b/c: set its backup_url",
 		}},
-		{"failing backups, and the worse thing first", func(s *seqpb.SetStatus) { s.BackupEveryMs, s.BackupFailure, s.Unowned = 1, "disk full", 3 },
+		{"failing backups, and the worse thing first", func(s *seqpb.SetStatus) {
+			s.Stores[0].Report, s.Unowned = &seqpb.NodeReport{BackupEveryMs: 1, BackupFailure: "disk full"}, 3
+		},
 			[]string{"Set s1: 3 of 1024 sections have no owner", "Set s1: backups fail on n1: disk full"}},
 	} {
 		s := healthy()

@@ -17,7 +17,7 @@ const (
 const enlargeArenas = "Increase arena_max_mb and restart the nodes in turn, or add a node."
 
 func (s *inspection) checkResidentSpaces() {
-	// Releases up to 0.6.0 report nothing about resident spaces.
+	// A node that has not reported to this leader yet says nothing about its spaces.
 	known := slices.DeleteFunc(slices.Clone(s.Allocs), func(n *seqpb.AllocStatus) bool { return n.Report.GetArenaCapacityBytes() == 0 })
 	resident, others := map[string][]string{}, map[string][]string{}
 	for _, n := range known {

@@ -4,9 +4,6 @@ import (
 	"slices"
 )
 
-// uploadsReportedSince is the first cluster version in which every store reports its uploads.
-const uploadsReportedSince = 7
-
 func uploadProblem(kind Kind, node string) Problem {
 	return Problem{Kind: kind, Node: node, Command: "seqctl verify BACKUP_URL", Why: "If all machines are lost, the bucket may not restore the cluster."}
 }
@@ -23,7 +20,7 @@ func checkUploads(all []Set) (found []Problem) {
 	for i := range all {
 		s := &inspection{Set: &all[i]}
 		for _, n := range s.GetStores() {
-			if s.ClusterVersion >= uploadsReportedSince && n.Report != nil && n.Report.UploadUrl == "" {
+			if n.Report != nil && n.Report.UploadUrl == "" {
 				s.add(uploadProblem(BackupFailing, n.Id), "Set %s: store %s uploads no backups, although others upload to %s: set its backup_url", s.Name, n.Id, folders[0])
 			}
 		}

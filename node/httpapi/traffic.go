@@ -64,7 +64,7 @@ func (a *API) gatherTraffic(ctx context.Context, routes *router.Table) *trafficR
 			rep, err := a.askStatus(ctx, addr, &seqpb.StatusRequest{Traffic: true})
 			mu.Lock()
 			defer mu.Unlock()
-			if err != nil || len(rep.Sets) > 0 { // An older version does not support traffic requests, and returns the cluster status instead.
+			if err != nil {
 				reply.Missing = append(reply.Missing, id)
 			}
 			samples = append(samples, rep.GetTraffic()...)

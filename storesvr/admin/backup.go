@@ -32,20 +32,24 @@ func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err
 	if refusal != nil {
 		return s.Send(&seqpb.BackupChunk{Refusal: refusal})
 	}
+	if err := status.CheckVersion("this seqctl", q.GetMaxVersion(), t.group.ClusterVersion()); err != nil {
+		refusal = status.Invalid("%v", err)
+		return s.Send(&seqpb.BackupChunk{Refusal: refusal})
+	}
 	if _, open := t.group.Coverage(false); !open && !q.GetTransient() {
 		refusal = status.Invalid("the Set is closed, so its counters may be missing or stale: " +
 			"restore or reopen it first")
 		return s.Send(&seqpb.BackupChunk{Refusal: refusal})
 	}
 	w := bufio.NewWriterSize(chunkWriter{s}, backupChunk)
-	h, err := backup.WriteFor(ctx, w, t.cfg.Set, t.group, q.GetMaxVersion())
+	h, err := backup.Write(ctx, w, t.cfg.Set, t.group)
 	if err != nil {
 		return err
 	}
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	if !q.GetTransient() && t.group.ClusterVersion() >= state.RecoveryVersion {
+	if !q.GetTransient() {
 		note := state.NoteRecovery{Growth: t.group.Growth(), Backup: h.Covers, NowMS: time.Now().UnixMilli()}
 		if _, err := t.leader.Decree(ctx, note); err != nil {
 			t.log.Warn("the backup is complete but was not recorded, so status will not track it", zap.Error(err))
@@ -70,7 +74,7 @@ func (o overview) BackupCoverage() (covers bool, outdated string) {
 	if scheduled.MadeMS > downloaded.MadeMS {
 		newest = scheduled
 	}
-	if newest.MadeMS == 0 && (now.Floor == 0 || o.group.ClusterVersion() < state.RecoveryVersion) {
+	if newest.MadeMS == 0 && now.Floor == 0 {
 		return false, ""
 	}
 	outdated = newest.Outdated(now)

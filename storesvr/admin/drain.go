@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/controlforms"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -191,9 +190,6 @@ func knowsNode(m *state.Meta, node string) bool {
 // Rebalance balances the sections immediately, even if the imbalance is small or a node was
 // recently lost. A dry run only reports the plan.
 func (a *allocs) Rebalance(ctx context.Context, q *seqpb.RebalanceRequest) (rep *seqpb.RebalanceReply, err error) {
-	if q.Leader != "" {
-		return controlforms.ServeMoveLeader(ctx, control{a.node}, q)
-	}
 	rep = &seqpb.RebalanceReply{}
 	if q.DryRun {
 		defer a.refused(&rep.Refusal, &err)

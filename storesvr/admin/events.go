@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/controlforms"
 	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -14,9 +13,6 @@ import (
 
 // Events returns the newest events of the whole cluster.
 func (d directory) Events(ctx context.Context, q *seqpb.EventsRequest) (rep *seqpb.EventsReply, err error) {
-	if q.Record != nil {
-		return controlforms.ServeRecordEvent(ctx, control(d), q)
-	}
 	rep = &seqpb.EventsReply{}
 	defer d.refused(&rep.Refusal, &err)
 	if err := d.requireDirectoryLeader(); err != nil {

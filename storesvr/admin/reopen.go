@@ -29,12 +29,10 @@ func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetRe
 		rep.Margin = max(rep.Margin, 2*rep.WitnessedGrowth)
 	}
 	c.Margin = terms.Seq(rep.Margin)
-	if m.ClusterVersion() >= state.RecoveryVersion {
-		if c.Restores = new(q.Details.GetRestoresMs()); len(*c.Restores) == 0 {
-			c.Restores = &[]int64{time.Now().UnixMilli()}
-		}
+	if c.Restores = new(q.Details.GetRestoresMs()); len(*c.Restores) == 0 {
+		c.Restores = &[]int64{time.Now().UnixMilli()}
 	}
-	if ancestors := maps.Clone(q.Details.GetAncestors()); len(ancestors) > 0 && m.ClusterVersion() >= state.LineageVersion {
+	if ancestors := maps.Clone(q.Details.GetAncestors()); len(ancestors) > 0 {
 		maps.Copy(ancestors, m.Recovery.Ancestors)
 		c.Ancestors = &ancestors
 	}

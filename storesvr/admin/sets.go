@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/seqsvr/seqsvr/internal/controlforms"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -70,9 +69,6 @@ func (d directory) changeMap(ctx context.Context, c state.Command, rep *seqpb.Se
 
 // SpaceAdd adds a key space.
 func (d directory) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (rep *seqpb.SpaceAddReply, err error) {
-	if q.Change {
-		return controlforms.ServeSpaceSet(ctx, control(d), q)
-	}
 	rep = &seqpb.SpaceAddReply{}
 	name := q.Space.GetName()
 	defer d.audit(ctx, "add space", name+":"+q.Space.GetKind(), &rep.Refusal, &err)
@@ -100,9 +96,9 @@ func (d directory) dropSpace(ctx context.Context, name string, checkOnly bool) (
 	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
-	if version := d.group.ClusterVersion(); version < state.DropSpaceVersion {
-		return rep, status.Invalidf("a drop needs cluster version %d, and the cluster is at version %d: "+
-			"finish upgrading all nodes first", state.DropSpaceVersion, version)
+	// A Set of an older release would take the dropped space for a live one.
+	if err := d.moves.CheckOtherSets(ctx, state.MinVersion); err != nil {
+		return rep, status.Invalidf("nothing was dropped: %v", err)
 	}
 	drop := state.DropSpace{Space: name}
 	if !checkOnly {

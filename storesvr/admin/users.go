@@ -51,9 +51,6 @@ func (d directory) userUpdate(ctx context.Context, q *seqpb.UserUpdate) (rep *se
 	rep = &seqpb.UserChangeReply{}
 	defer d.audit(ctx, "update user", q.User.GetName()+": "+strings.Join(q.Fields, ", "), &rep.Refusal, &err)
 	return rep, d.decideUsers(ctx, func(m *state.Meta) (state.Command, error) {
-		if m.ClusterVersion() < state.RecoveryVersion {
-			return nil, errors.New("users can be changed once all nodes are upgraded")
-		}
 		if end := rotationEnd(q.Fields); end != nil {
 			var keep access.TokenHash
 			copy(keep[:], q.User.GetTokenHash())

@@ -45,10 +45,8 @@ type storedHeading struct {
 	Newer *newerFields `json:"newer,omitempty"`
 }
 
-func (h Heading) line() []byte { return h.lineWith(nil) }
-
-func (h Heading) lineWith(newer *newerFields) []byte {
-	text, _ := json.Marshal(storedHeading{h, newer}) // marshaling plain data cannot fail
+func (h Heading) line() []byte {
+	text, _ := json.Marshal(h) // marshaling plain data cannot fail
 	return fmt.Appendf(nil, "%s%08x %s\n", headingMagic, crc32.Checksum(text, castagnoli), text)
 }
 

@@ -30,19 +30,25 @@ func copyState(w io.Writer, snapshot io.Reader) error {
 	}
 	_, stored := source.Head()
 	// Encoding the metadata drops the request IDs and parcels.
-	reduced, err := codec.MetaAtVersion(stored, state.MaxVersion)
+	reduced, err := codec.DecodeMeta(codec.EncodeMeta(nil, stored))
 	if err != nil {
 		return err
 	}
-	dropGrants(&reduced)
+	for i := range reduced.Sections {
+		reduced.Sections[i].Grants = nil
+	}
 	_, err = snapshots.Write(w, withMeta{granted{source}, &reduced})
 	return err
 }
 
-func dropGrants(m *state.Meta) {
-	for i := range m.Sections {
-		m.Sections[i].Grants = nil
-	}
+type withMeta struct {
+	snapshots.Source
+	meta *state.Meta
+}
+
+func (s withMeta) Head() (uint64, *state.Meta) {
+	applied, _ := s.Source.Head()
+	return applied, s.meta
 }
 
 // granted applies the grants of a snapshot to its records, so that no reader of a backup needs to know

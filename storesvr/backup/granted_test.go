@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -40,6 +41,9 @@ func (s takenOver) Each(visit func(terms.Key, state.Record, []state.Gap) error) 
 	rec, _ := s.Keys.Get(k)
 	return visit(k, rec, s.Keys.Gaps(k))
 }
+
+func (takenOver) Coverage(bool) (state.Coverage, bool) { return state.Coverage{}, true }
+func (takenOver) Status() raftnode.Status              { return raftnode.Status{} }
 
 func (s takenOver) Backup(context.Context) (time.Time, io.ReadCloser, error) {
 	var b bytes.Buffer

@@ -21,7 +21,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/storesvr/internal/backupsource"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -42,7 +41,7 @@ type KeeperConfig struct {
 // Keeper writes scheduled backups of a running store.
 type Keeper struct {
 	cfg  KeeperConfig
-	from Source
+	from Replica
 	// when a postponed backup was last logged
 	postponed time.Time
 	// These are the header and path of the newest backup that existed when this process started.
@@ -59,7 +58,7 @@ type Keeper struct {
 }
 
 // NewKeeper returns a Keeper. Call Run to start making backups.
-func NewKeeper(cfg KeeperConfig, from Source) *Keeper {
+func NewKeeper(cfg KeeperConfig, from Replica) *Keeper {
 	k := &Keeper{cfg: cfg, from: from}
 	k.loadNewest()
 	return k
@@ -197,7 +196,7 @@ func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	}
 	began := time.Now()
 	for pause := min(max(scheduled, 0), coveragePoll); notify.Pause(ctx, pause); pause = coveragePoll {
-		now, open := coverageOf(k.from, false)
+		now, open := k.from.Coverage(false)
 		if open {
 			k.noteOpen()
 		}
@@ -211,16 +210,12 @@ func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 // current reports whether the store has caught up with the leader and the Set is in service.
 // Otherwise, a backup would have a recent timestamp but could hold outdated counters.
 func (k *Keeper) current(ctx context.Context) bool {
-	replica, ok := k.from.(backupsource.Follower)
-	if !ok {
-		return true
-	}
-	err := replica.AwaitCurrent(ctx)
+	err := k.from.AwaitCurrent(ctx)
 	if err != nil && ctx.Err() == nil && time.Since(k.postponed) >= retryAfter {
 		k.postponed = time.Now()
 		k.cfg.Logger.Warn("backup postponed until this store has caught up", zap.Error(err))
 	}
-	_, open := coverageOf(k.from, false)
+	_, open := k.from.Coverage(false)
 	return err == nil && open
 }
 

@@ -18,6 +18,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // source is a fake store that returns a fixed snapshot, dated with the current time.
@@ -31,6 +33,10 @@ func (s *source) Backup(context.Context) (time.Time, io.ReadCloser, error) {
 	_, err := snapshots.Write(&b, sampleState{})
 	return time.Now(), io.NopCloser(&b), err
 }
+
+func (*source) Coverage(bool) (state.Coverage, bool) { return state.Coverage{}, true }
+func (*source) Status() raftnode.Status              { return raftnode.Status{} }
+func (*source) AwaitCurrent(context.Context) error   { return nil }
 
 func TestBackupSchedulerKeepsNewestFilesAndReportsFailures(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "made", "[by]", "itself")

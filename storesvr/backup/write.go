@@ -12,7 +12,6 @@ import (
 	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/internal/backupsource"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -20,40 +19,27 @@ import (
 // Source is a running store that can be backed up. raftnode.Group implements it.
 type Source interface {
 	Backup(context.Context) (made time.Time, r io.ReadCloser, err error)
+	// Coverage tells how far the counters have grown; see raftnode.Group.Coverage.
+	Coverage(begin bool) (c state.Coverage, open bool)
+	Status() raftnode.Status
 }
 
-var (
-	_ backupsource.Measured = (*raftnode.Group)(nil)
-	_ backupsource.Replica  = (*raftnode.Group)(nil)
-)
-
-func coverageOf(from Source, begin bool) (c state.Coverage, open bool) {
-	if measured, ok := from.(backupsource.Measured); ok {
-		return measured.Coverage(begin)
-	}
-	return c, true
+// Replica is a Source that can lag behind its leader.
+type Replica interface {
+	Source
+	// AwaitCurrent returns nil once the source has everything that the leader had at the call.
+	AwaitCurrent(context.Context) error
 }
 
 // Write writes a backup of a running store.
 func Write(ctx context.Context, w io.Writer, set string, from Source) (Heading, error) {
-	return WriteFor(ctx, w, set, from, state.MaxVersion)
-}
-
-// WriteFor is like Write, but uses a format that binaries of the given cluster version can read.
-func WriteFor(ctx context.Context, w io.Writer, set string, from Source, version uint32) (Heading, error) {
-	covers, _ := coverageOf(from, true)
+	covers, _ := from.Coverage(true)
 	made, r, err := from.Backup(ctx)
-	h := Heading{Made: made.UTC(), Set: set, Covers: covers}
-	if replica, ok := from.(backupsource.Replica); ok {
-		h.Applied = replica.Status().Applied
-	}
+	h := Heading{Made: made.UTC(), Set: set, Covers: covers, Applied: from.Status().Applied}
 	if err != nil {
 		return h, err
 	}
 	defer r.Close()
-	if version < state.MaxVersion {
-		return h, writeDowngraded(w, h, r, version)
-	}
 	if _, err := w.Write(h.line()); err != nil {
 		return h, err
 	}

@@ -3,7 +3,6 @@ package disk
 import (
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
@@ -108,7 +107,7 @@ func (f *flush) noteProgress() {
 	s.flushes -= f.requests
 	s.flushesEnded.Add(1)
 	s.flushNanos.Add(int64(time.Since(f.began)))
-	if counts := statefile.TuningOf(s).Counts; counts != nil {
+	if counts := s.opts.Counts; counts != nil {
 		counts.Flushes.Add(1)
 	}
 }

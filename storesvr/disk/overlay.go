@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -25,8 +24,6 @@ import (
 // and never modifies them, so a view can keep them.
 type overlay struct {
 	opts Options
-
-	tuningHook //nolint:unused // statefile.TuningOf calls its method
 
 	mu     sync.RWMutex
 	active *table
@@ -60,9 +57,6 @@ type overlay struct {
 
 	wake chan struct{}
 }
-
-// tuningHook keeps the name of the embedded field unexported.
-type tuningHook = statefile.Hook //nolint:unused // see the field
 
 const (
 	// checkpointWrites is the number of writes after which a checkpoint starts. It keeps the replay
@@ -142,11 +136,8 @@ func (o *overlay) Put(k terms.Key, r state.Record) {
 // PutGaps replaces a key's gaps in memory, and retains g. If the key has no record, the caller must
 // add one before the next Commit.
 func (o *overlay) PutGaps(k terms.Key, g []state.Gap) {
-	// Repeat an unflushed record. Release 0.4.0 reads only a key's last record from the journal.
-	w := o.written(k)
 	o.mu.Lock()
-	o.active.set(k, w)
-	o.active.gaps[k] = g
+	o.active.putGaps(k, g)
 	o.unsaved++
 	o.mu.Unlock()
 }
@@ -201,7 +192,7 @@ func (o *overlay) flushKeys() int {
 
 // checkpointAt returns the number of writes that starts a checkpoint. The caller holds o.mu.
 func (o *overlay) checkpointAt() int {
-	return cmp.Or(statefile.TuningOf(o).CheckpointWrites, min(checkpointWrites, (o.flushKeys()+1)/2))
+	return cmp.Or(o.opts.CheckpointWrites, min(checkpointWrites, (o.flushKeys()+1)/2))
 }
 
 // backlog returns the changes that wait for the next flush, as a fraction of their limit. Writers block

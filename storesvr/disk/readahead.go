@@ -5,7 +5,6 @@ import (
 	"iter"
 
 	"github.com/seqsvr/seqsvr/internal/prefetch"
-	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
@@ -55,8 +54,7 @@ func (p *diskPressure) isHigh() bool { return p.level > diskReadsMax*keysPerDisk
 // Only the goroutine that applies entries may call it, so no key changes meanwhile.
 func (s *Store) ReadAhead(keys iter.Seq[terms.Key]) {
 	fileBytes := s.fileBytes.Load()
-	tuning := statefile.TuningOf(s)
-	if fileBytes < cmp.Or(tuning.ReadAheadBytes, readAheadBytes) {
+	if fileBytes < cmp.Or(s.opts.ReadAheadBytes, readAheadBytes) {
 		return
 	}
 	b := &s.batch
@@ -68,7 +66,7 @@ func (s *Store) ReadAhead(keys iter.Seq[terms.Key]) {
 	fromDisk := s.last.pressure.isHigh()
 	s.last.Unlock()
 	s.searchMemory(b)
-	if counts := tuning.Counts; counts != nil {
+	if counts := s.opts.Counts; counts != nil {
 		inMemory := b.records()
 		defer func() { counts.ReadAhead.Add(b.records() - inMemory) }()
 	}

@@ -34,6 +34,24 @@ type Options struct {
 	Spread func() float64
 	// Failed is called once, from any goroutine, when the disk has failed.
 	Failed func(error)
+
+	// The remaining options let a small simulated store run the code of a large one.
+
+	// ReadAheadBytes is the least file size at which the store reads ahead.
+	ReadAheadBytes int64
+	// CheckpointWrites is the number of writes that starts a checkpoint.
+	CheckpointWrites int
+	// Counts is nil if nothing is counted. Several stores may share it.
+	Counts *Counts
+}
+
+// Counts records the work that stores have completed.
+type Counts struct {
+	// ReadAhead counts the records that reading ahead found in the file, rather than in memory.
+	ReadAhead atomic.Int64
+	// Checkpoints counts the checkpoints that added changes to the journal and began no flush.
+	Checkpoints atomic.Int64
+	Flushes     atomic.Int64
 }
 
 var defaultHardKeys = storemem.DirtyKeys(storemem.DefaultMB)

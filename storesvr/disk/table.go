@@ -106,6 +106,12 @@ func (t *table) set(k terms.Key, c recordChange) {
 
 func (t *table) put(k terms.Key, r state.Record) { t.set(k, recordChange{r, present}) }
 
+// putGaps gives the key an entry if it has none, because inOrder visits only the entries.
+func (t *table) putGaps(k terms.Key, gaps []state.Gap) {
+	t.set(k, t.find(k, hashOf(k)))
+	t.gaps[k] = gaps
+}
+
 func (t *table) delete(k terms.Key) {
 	t.set(k, recordChange{kind: absent})
 	t.gaps[k] = nil

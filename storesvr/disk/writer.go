@@ -8,7 +8,6 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
@@ -106,7 +105,7 @@ func (s *Store) checkpoint(tables []*table) error {
 		runs = nil
 	} else if added.count > 0 {
 		runs = withRun(runs, added)
-		if counts := statefile.TuningOf(s).Counts; counts != nil {
+		if counts := s.opts.Counts; counts != nil {
 			counts.Checkpoints.Add(1)
 		}
 	}

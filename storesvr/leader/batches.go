@@ -114,22 +114,9 @@ func (l *Leader) executed(rep state.Reply) *seqpb.ExecuteReply {
 	return out
 }
 
-// roundLimit returns how many batches and operations one log entry may hold. Until a rolling
-// upgrade is complete, an entry holds only one batch.
-func (l *Leader) roundLimit() (batches, ops int) {
-	if l.group.ClusterVersion() < state.RoundVersion {
-		return 1, batchOpsMax
-	}
-	return executesMax, batchOpsMax
-}
-
 // commitRound commits batches as one log entry, and returns their replies once it is applied. Any
 // reply that cannot be matched to its batch makes the outcome of all unknown.
 func (l *Leader) commitRound(batches []combiner.Batch, proposed func()) ([]state.Reply, error) {
-	if len(batches) == 1 && l.group.ClusterVersion() < state.RoundVersion {
-		rep, err := l.group.ProposeInOrder(l.ctx, batches[0].Data, proposed)
-		return []state.Reply{rep}, err
-	}
 	round, err := l.newRound()
 	if err != nil {
 		return nil, err
@@ -164,7 +151,7 @@ func (l *Store) checkBatch(q *seqpb.ExecuteRequest) (state.Batch, *seqpb.Refusal
 	if !ok {
 		return state.Batch{}, status.Invalid("a %T is not a batch of an allocsvr", c)
 	}
-	if q.Batch[0] >= state.ParcelVersion && l.group.ClusterVersion() < uint32(q.Batch[0]) {
+	if l.group.ClusterVersion() < uint32(q.Batch[0]) {
 		// In a round, it would make the other batches fail too.
 		return state.Batch{}, status.Invalid("a batch of cluster version %d, which is not enabled", q.Batch[0])
 	}

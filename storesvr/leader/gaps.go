@@ -236,18 +236,10 @@ func (p *settlement) endEpochs() error {
 	return nil
 }
 
-// commit applies the steps in order, in one command if the cluster version allows.
+// commit applies the steps in order, in one command.
 func (p *settlement) commit(steps []state.Settle) error {
-	if p.l.group.ClusterVersion() >= state.SettleManyVersion {
-		_, err := p.l.group.Propose(p.ctx, state.SettleMany{Steps: steps})
-		return err
-	}
-	for _, step := range steps {
-		if _, err := p.l.group.Propose(p.ctx, step); err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err := p.l.group.Propose(p.ctx, state.SettleMany{Steps: steps})
+	return err
 }
 
 func compareUnclean(a, b uncleanEpoch) int {

@@ -100,9 +100,8 @@ type Leader struct {
 	throttle bulk.Throttle
 }
 
-// Gate returns the throttle of the bulk work that this store proposes.
-// The method keeps its released name.
-func (l *Leader) Gate() *bulk.Throttle { return &l.throttle }
+// Throttle returns the throttle of the bulk work that this store proposes.
+func (l *Leader) Throttle() *bulk.Throttle { return &l.throttle }
 
 // Store implements the Store service, which AllocSvrs call.
 type Store struct{ *Leader }
@@ -118,7 +117,7 @@ func New(ctx context.Context, cfg Config, g *raftnode.Group) *Leader {
 		cfg: cfg, ctx: ctx, log: cfg.Logger, group: g, changed: cfg.Changed, streams: notify.NewInFlight(),
 		streamsN: make(chan struct{}, streamsMax), executes: make(chan struct{}, executesMax),
 	}
-	l.combiner = combiner.New(l.commitRound, l.roundLimit, g.MayOverlap)
+	l.combiner = combiner.New(l.commitRound, executesMax, batchOpsMax, g.MayOverlap)
 	return l
 }
 

@@ -103,9 +103,9 @@ func (t settler) prefetchedSpaces() (spaces []terms.Space, takeovers bool) {
 			}
 		}
 	}
+	takeovers = len(resident) > 0
 	// A state machine failure is reported elsewhere.
 	_ = t.l.group.Read(func(st *state.State) {
-		takeovers = len(resident) > 0 && st.ClusterVersion() >= state.GrantVersion
 		for _, sp := range st.Spaces() {
 			if !sp.Exact && (!takeovers || resident[sp.Name] < len(t.loads)) {
 				spaces = append(spaces, sp)

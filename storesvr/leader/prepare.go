@@ -15,7 +15,7 @@ import (
 )
 
 // prepare waits until all committed Raft entries are applied, and then bootstraps the Set if
-// needed.
+// needed. It raises an older Set to state.MinVersion, so that no term serves below it.
 func (t *term) prepare() bool {
 	l := t.l
 	if err := l.group.CatchUp(t.ctx); err != nil {
@@ -24,13 +24,14 @@ func (t *term) prepare() bool {
 		}
 		return false
 	}
-	var founded, interrupted, converted, open bool
+	var founded, interrupted, converted, open, outdated bool
 	var stores map[string]state.StoreNode
 	var newer string
 	if err := l.group.Read(func(st *state.State) {
 		founded, stores = st.Meta.Genesis.Sections != 0, maps.Clone(st.Meta.Stores)
 		converted = founded && st.Lease == 0
 		interrupted = founded && !converted && len(stores) == 0
+		outdated = founded && st.ClusterVersion() < state.MinVersion
 		open = founded && st.Closed == ""
 		if open && l.cfg.NewerBackup != nil {
 			newer = l.cfg.NewerBackup(st)
@@ -61,6 +62,11 @@ func (t *term) prepare() bool {
 	}
 	if converted {
 		todo = l.completeFormat1()
+	}
+	if outdated {
+		// This cannot fail on any replica, because raftnode connects only to stores that support the version.
+		// The first Set does not wait for the others, because replacing a lost Set needs the directory.
+		todo = slices.Insert(todo, 0, state.Command(state.SetVersion{Version: state.MinVersion}))
 	}
 	if newer != "" {
 		reason := status.NewerBackup(place, filepath.Base(newer))

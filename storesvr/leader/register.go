@@ -59,7 +59,6 @@ func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*s
 	if t.admitFrom != 0 && at < t.admitFrom {
 		return nil, nil, refused(seqpb.RefusalCode_REFUSAL_NOT_READY, "the Set was recovered, and waits %v for Sets that its data may not know", otherSetsWait)
 	}
-	t.enableForFirstSession(ctx, h)
 	t.mu.Lock()
 	if t.greeting[h.Node] {
 		t.mu.Unlock()

@@ -19,9 +19,6 @@ const (
 	// returnWait is how long a leader waits, after a restart of the whole Set, for the sections'
 	// previous owners to reconnect. After an election, it expects their planned owners for as long.
 	returnWait = 2 * time.Second
-	// releaseReportedSince is the first cluster version in which heartbeats confirm that an
-	// AllocSvr has given up its sections.
-	releaseReportedSince = 3
 )
 
 // ReleaseAll makes all AllocSvrs release their sections, because the Set is about to lose its
@@ -67,11 +64,9 @@ func (s *situation) allReleased() bool {
 	}
 	// Wait until each AllocSvr confirms in a heartbeat that it owns no section. A committed release
 	// is not enough, because the AllocSvr may not have received the reply yet.
-	if s.meta.ClusterVersion() >= releaseReportedSince {
-		for id := range s.meta.Sessions {
-			if l := s.loads[id]; l != nil && l.released == nil && waitsFor(id) {
-				return false
-			}
+	for id := range s.meta.Sessions {
+		if l := s.loads[id]; l != nil && l.released == nil && waitsFor(id) {
+			return false
 		}
 	}
 	return !slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return waitsFor(sec.Owner) }) && len(s.leavers()) == 0

@@ -10,7 +10,6 @@ import (
 func TestShutdownWaitsUntilAllocSvrsConfirmReleasingTheirSections(t *testing.T) {
 	s := situation{
 		meta: &state.Meta{
-			Version:  releaseReportedSince,
 			Sessions: map[terms.SessionID]*state.SessionState{1: {ID: 1}},
 			Sections: []state.SectionState{{Owner: 1}},
 		},
@@ -21,10 +20,6 @@ func TestShutdownWaitsUntilAllocSvrsConfirmReleasingTheirSections(t *testing.T) 
 	if s.allReleased() {
 		t.Error("done before the AllocSvr knows of its release")
 	}
-	if s.meta.Version--; !s.allReleased() {
-		t.Error("waits for a report that older AllocSvrs never send")
-	}
-	s.meta.Version++
 	if s.loads[1].released = map[terms.Section]terms.Epoch{0: 1}; !s.allReleased() {
 		t.Error("not done after the heartbeat")
 	}

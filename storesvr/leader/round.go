@@ -14,7 +14,7 @@ import (
 
 // ageClock is one term's part of the clock on which request IDs age, which package requestlog defines.
 // It starts with the term's first reading, at the age that the state has then. No time before that
-// counts, be it an election, an idle period or a period at an older cluster version.
+// counts, be it an election or an idle period.
 type ageClock struct {
 	mu      sync.Mutex
 	running bool
@@ -48,11 +48,9 @@ func (l *Leader) newRound() (state.Round, error) {
 		if !allKnown && st.Requests.Capacity != 0 {
 			round.RequestsMax = min(capacity, st.Requests.Capacity)
 		}
-		if st.ClusterVersion() >= state.AgeVersion {
-			round.AgeMS = t.age.read(&st.Requests, l.cfg.Clock.Now())
-			young := st.Generated.LenSince(round.AgeMS - storemem.GeneratedKept.Milliseconds())
-			round.GeneratedMax = storemem.GeneratedIDs(round.RequestsMax, uint64(st.Requests.Len()), uint64(young))
-		}
+		round.AgeMS = t.age.read(&st.Requests, l.cfg.Clock.Now())
+		young := st.Generated.LenSince(round.AgeMS - storemem.GeneratedKept.Milliseconds())
+		round.GeneratedMax = storemem.GeneratedIDs(round.RequestsMax, uint64(st.Requests.Len()), uint64(young))
 	})
 	return round, err
 }

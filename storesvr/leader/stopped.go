@@ -10,16 +10,9 @@ import (
 // end their sessions. Those sessions expire after the restart. They reserve no numbers, so their
 // nodes must not be reported as lost.
 
-// markStoppedSince is the first cluster version in which every leader lets a marked session resume.
-// Older leaders end it at once, and its AllocSvr would lose its request IDs.
-const markStoppedSince = 5
-
 // stoppedSessions returns the commands that mark the sessions which a graceful stop of the whole Set
 // left behind. Such a stop leaves no section with an owner.
 func stoppedSessions(m *state.Meta) []state.Leave {
-	if m.ClusterVersion() < markStoppedSince {
-		return nil
-	}
 	if anySectionHasOwner(m) {
 		return nil
 	}

@@ -25,7 +25,7 @@ func TestOnlyNodesThatDidNotStopGracefullyAreLost(t *testing.T) {
 			Sections: []state.SectionState{{Owner: c.ownerAtElection}},
 			Sessions: map[terms.SessionID]*state.SessionState{1: {ID: 1, Node: "n1", Incarnation: 1}, 2: {ID: 2, Node: "n2", Incarnation: 1}},
 		}
-		m.Version = markStoppedSince
+		m.Version = state.MinVersion
 		for _, mark := range stoppedSessions(m) {
 			m.Sessions[mark.Session].Leaving = true
 		}
@@ -38,13 +38,5 @@ func TestOnlyNodesThatDidNotStopGracefullyAreLost(t *testing.T) {
 		if _, expires := command.(state.Expire); got != c.want || expires != (c.want == "node lost") {
 			t.Errorf("%s: %T and the event %q, want %q", name, command, got, c.want)
 		}
-	}
-}
-
-func TestNoSessionIsMarkedWhileAnOlderStoreMayLead(t *testing.T) {
-	m := &state.Meta{Sessions: map[terms.SessionID]*state.SessionState{1: {ID: 1, Node: "n1", Incarnation: 1}}}
-	m.Version = 4 // release 0.4.0
-	if marks := stoppedSessions(m); len(marks) > 0 {
-		t.Errorf("marked %v", marks)
 	}
 }

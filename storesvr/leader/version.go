@@ -20,29 +20,23 @@ func (l *Leader) EnableVersion(ctx context.Context, version uint32) error {
 	if t == nil {
 		return raftnode.ErrNotLeader
 	}
-	return t.enableVersion(ctx, version, false)
-}
-
-// enableVersion raises the cluster version if all nodes support it. It normally needs a connected
-// AllocSvr. The last argument waives that, for use while a compatible AllocSvr is connecting.
-func (t *term) enableVersion(ctx context.Context, version uint32, arriving bool) error {
-	if err := t.l.group.CheckMembersSupport(ctx, version); err != nil {
+	if err := l.group.CheckMembersSupport(ctx, version); err != nil {
 		return err
 	}
-	if err := t.requireVersion(version, arriving); err != nil {
+	if err := t.requireVersion(version); err != nil {
 		return err
 	}
-	_, err := t.l.group.Propose(ctx, state.SetVersion{Version: version})
+	_, err := l.group.Propose(ctx, state.SetVersion{Version: version})
 	return err
 }
 
 // requireVersion checks that all AllocSvrs support the cluster version, and from then on rejects
 // older AllocSvrs. Both happen under one lock, so that none can connect in between.
-func (t *term) requireVersion(version uint32, arriving bool) error {
+func (t *term) requireVersion(version uint32) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var blocked error
-	if err := t.l.group.Read(func(st *state.State) { blocked = t.checkSessionsSupport(&st.Meta, version, arriving) }); err != nil {
+	if err := t.l.group.Read(func(st *state.State) { blocked = t.checkSessionsSupport(&st.Meta, version) }); err != nil {
 		return err
 	}
 	if blocked == nil {
@@ -51,11 +45,11 @@ func (t *term) requireVersion(version uint32, arriving bool) error {
 	return blocked
 }
 
-func (t *term) checkSessionsSupport(m *state.Meta, version uint32, arriving bool) error {
+func (t *term) checkSessionsSupport(m *state.Meta, version uint32) error {
 	switch {
 	case len(t.greeting) > 0:
 		return errors.New("an AllocSvr is connecting")
-	case len(m.Sessions) == 0 && len(m.Ranges) > 0 && !arriving:
+	case len(m.Sessions) == 0 && len(m.Ranges) > 0:
 		// With no AllocSvr connected, the leader cannot tell whether they have been upgraded.
 		return errors.New("no AllocSvr is connected")
 	}
@@ -71,18 +65,6 @@ func (t *term) checkSessionsSupport(m *state.Meta, version uint32, arriving bool
 	return nil
 }
 
-// enableForFirstSession enables the newest cluster version when the first AllocSvr of a new cluster
-// connects. If that fails, the version is enabled later, as after an upgrade.
-func (t *term) enableForFirstSession(ctx context.Context, h *seqpb.Hello) {
-	first := false
-	_ = t.l.group.Read(func(st *state.State) {
-		first = st.NextSession == 0 && st.ClusterVersion() < state.MaxVersion && len(st.Published.Sets) <= 1
-	})
-	if first && h.MaxVersion >= state.MaxVersion {
-		_ = t.enableVersion(ctx, state.MaxVersion, true)
-	}
-}
-
 func (st *stream) versionNews() *seqpb.SessionDown {
 	version := st.term.l.group.ClusterVersion()
 	if version == st.toldVersion {
@@ -93,8 +75,7 @@ func (st *stream) versionNews() *seqpb.SessionDown {
 }
 
 // completeFormat1 returns commands that add the settings that storage format 1 lacked. The lease
-// duration must come last, because its presence marks the upgrade as complete. Enabling cluster
-// version 2 is safe, because every binary that can convert format 1 supports it.
+// duration must come last, because its presence marks the upgrade as complete.
 func (l *Leader) completeFormat1() []state.Command {
-	return []state.Command{state.SetVersion{Version: 2}, state.SetKey{Key: uuid.NewString()}, state.SetLease{TTL: l.cfg.LeaseTTL}}
+	return []state.Command{state.SetKey{Key: uuid.NewString()}, state.SetLease{TTL: l.cfg.LeaseTTL}}
 }

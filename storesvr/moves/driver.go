@@ -109,6 +109,9 @@ type mover struct {
 	throttle bulk.Throttle
 	room     diskBudget
 
+	// setsChecked is set once checkSets has passed.
+	setsChecked bool
+
 	cur *chunkCopy
 	// maybeSealed is set if the source Set may be blocking writes until it learns the chunk's
 	// outcome.
@@ -201,6 +204,12 @@ func (v *mover) move() (m sets.Move, ok bool) { return v.svc.moveOf(v.id) }
 // step performs the migration's next step. It returns true if the caller should back off even
 // though there was no error.
 func (v *mover) step(m *sets.Move) (retry bool, err error) {
+	// A chunk whose outcome is decided is completed in any case, because its keys are frozen until then.
+	if m.PartState == sets.PartNone || m.PartState == sets.PartOpen {
+		if err := v.checkSets(); err != nil {
+			return false, err
+		}
+	}
 	switch m.PartState {
 	case sets.PartNone:
 		return false, v.open(m)
@@ -212,6 +221,21 @@ func (v *mover) step(m *sets.Move) (retry bool, err error) {
 		return true, v.undo(m)
 	}
 	return false, nil
+}
+
+// checkSets keeps a migration that an older release began from continuing until both Sets are upgraded.
+// A cluster version never falls, so one check is enough.
+func (v *mover) checkSets() error {
+	if v.setsChecked {
+		return nil
+	}
+	for _, set := range []string{v.from, v.to} {
+		if _, err := v.svc.CheckQuorum(v.ctx, set, v.svc.Addresses(set)); err != nil {
+			return err
+		}
+	}
+	v.setsChecked = true
+	return nil
 }
 
 func (v *mover) open(m *sets.Move) error {

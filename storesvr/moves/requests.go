@@ -13,9 +13,8 @@ import (
 )
 
 // exportRequests returns a page of a range's request IDs. The generated ones are included, because a
-// call that is being retried may follow its key to the target Set. Unless apart is set, the page is
-// for a Set below cluster version 6, and has both kinds in one list.
-func (svc *Service) exportRequests(r sets.Range, cursor uint64, apart bool) (*seqpb.ExportReply, error) {
+// call that is being retried may follow its key to the target Set.
+func (svc *Service) exportRequests(r sets.Range, cursor uint64) (*seqpb.ExportReply, error) {
 	rep := &seqpb.ExportReply{}
 	var requests, generated requestlog.Log
 	var marks []uint64
@@ -29,16 +28,13 @@ func (svc *Service) exportRequests(r sets.Range, cursor uint64, apart bool) (*se
 		e.Counted = false
 		rep.Records = e.Append(rep.Records)
 	}
-	addGenerated := addToRecords
-	if apart {
-		addGenerated = func(e requestlog.Entry) { rep.GeneratedIds = e.Append(rep.GeneratedIds) }
-	}
+	addGenerated := func(e requestlog.Entry) { rep.GeneratedIds = e.Append(rep.GeneratedIds) }
 	// The caller treats the cursor as opaque. It holds the low 32 bits of a position in each log.
 	inRequests := exportLog(rep, r, &requests, uint32(cursor), addToRecords)
 	inGenerated := exportLog(rep, r, &generated, uint32(cursor>>32), addGenerated)
 	rep.RequestIdsNext = uint64(uint32(inRequests)) | inGenerated<<32
 	rep.Done = inRequests == requests.End() && inGenerated == generated.End()
-	if apart && rep.Done { // The last page's marks also cover what was evicted between two pages.
+	if rep.Done { // The last page's marks also cover what was evicted between two pages.
 		rep.EvictedMarks, rep.EvictedMs = requestlog.AppendMarks(nil, marks), requests.EvictedMS
 	}
 	return rep, nil
@@ -65,17 +61,16 @@ func exportLog(page *seqpb.ExportReply, r sets.Range, log *requestlog.Log, from 
 // gets the same numbers there. It runs once before writes are stopped, and again afterwards for the
 // IDs added meanwhile.
 func (v *mover) copyRequests(s *chunkCopy) error {
-	var everExact, apart bool
+	var everExact bool
 	if err := v.svc.group.Read(func(st *state.State) {
 		everExact = slices.ContainsFunc(st.Spaces(), func(sp terms.Space) bool { return sp.ID == s.r.Space && (sp.Exact || sp.SwitchedMS != 0) })
-		apart = st.MarksEvicted() // This is the directory Set, which raises its cluster version last.
 	}); err != nil || !everExact {
 		return err
 	}
 	for done := false; !done; {
 		q := &seqpb.ExportRequest{
 			ClusterId: v.svc.clusterID(), Set: v.from, Range: s.r.Message(),
-			RequestIds: true, RequestIdsFrom: s.requestsFrom, GeneratedApart: apart,
+			RequestIds: true, RequestIdsFrom: s.requestsFrom, GeneratedApart: true,
 		}
 		rep, err := askSet(v.ctx, v.svc.client, v.from, exportTimeout, func(ctx context.Context, c Conn) (*seqpb.ExportReply, error) { return c.Export(ctx, q) })
 		if err == nil && (rep.Count > 0 || len(rep.EvictedMarks) > 0 || !s.imported) {

@@ -146,7 +146,7 @@ func (svc *Service) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*s
 	if c, ok := c.(state.Import); ok && rep.Refusal == state.OK {
 		svc.counts.Imported.Add(uint64(len(c.Records)))
 	}
-	return &seqpb.SetCommandReply{Outcome: codec.EncodeReply(nil, rep), CallersWaiting: svc.leader.Gate().Busy()}, nil
+	return &seqpb.SetCommandReply{Outcome: codec.EncodeReply(nil, rep), CallersWaiting: svc.leader.Throttle().Busy()}, nil
 }
 
 // propose commits a command of a migration. It reuses the encoded bytes, because encoding thousands
@@ -294,7 +294,10 @@ func (svc *Service) Export(ctx context.Context, q *seqpb.ExportRequest) (*seqpb.
 		return refuse(r)
 	}
 	if q.RequestIds {
-		return svc.exportRequests(r, q.RequestIdsFrom, q.GeneratedApart)
+		if !q.GeneratedApart { // The caller would drop the generated IDs.
+			return refuse(status.Invalid("the first Set runs an older release: stop the whole cluster, and upgrade all nodes"))
+		}
+		return svc.exportRequests(r, q.RequestIdsFrom)
 	}
 	if q.CountOnly {
 		return svc.countKeys(r, after)

@@ -123,9 +123,18 @@ func (c *client) clusterID() (id string) {
 	return id
 }
 
-// CheckQuorum verifies that a Set of this cluster has a leader with a quorum, and that the leader
-// serves migration requests.
+// CheckQuorum verifies that a Set of this cluster has a leader with a quorum, and that the Set is not
+// below state.MinVersion.
 func (c *client) CheckQuorum(ctx context.Context, set string, addrs []string) (*seqpb.PartStateReply, error) {
+	rep, err := c.askLeader(ctx, set, addrs)
+	if err != nil {
+		return nil, err
+	}
+	return rep, state.CheckMinVersion(set, rep.ClusterVersion)
+}
+
+// askLeader returns what the leader of a Set says about itself, once it has confirmed its quorum.
+func (c *client) askLeader(ctx context.Context, set string, addrs []string) (*seqpb.PartStateReply, error) {
 	q := &seqpb.PartStateRequest{ClusterId: c.clusterID(), Set: set}
 	rep, err := askAt(ctx, c, set, addrs, askTimeout, func(ctx context.Context, to Conn) (*seqpb.PartStateReply, error) { return to.PartState(ctx, q) })
 	if err != nil {
@@ -161,17 +170,8 @@ func (c *client) askStore(ctx context.Context, addr string, q *seqpb.PartStateRe
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	rep, err := to.PartState(ctx, q)
-	switch code := rep.GetRefusal().GetCode(); {
-	case err != nil:
+	if err != nil || rep.Refusal != nil {
 		return nil
-	case code == seqpb.RefusalCode_REFUSAL_NOT_LEADER:
-		// Only a store that runs an older release answers this request with "not leader". Return an
-		// empty reply for it, which means that it supports no migration protocol version.
-		return &seqpb.PartStateReply{Store: addr}
-	case code != seqpb.RefusalCode_REFUSAL_NONE:
-		return nil
-	case rep.Store == "":
-		rep.Store = addr
 	}
 	return rep
 }

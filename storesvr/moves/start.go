@@ -107,15 +107,38 @@ func (svc *Service) checkOpen(ctx context.Context, q *seqpb.SetMoveRequest) (fro
 	return from, to, nil
 }
 
+// CheckOtherSets returns an error unless every other Set has a quorum and at least the given cluster
+// version. Only the directory Set checks anything.
+func (svc *Service) CheckOtherSets(ctx context.Context, version uint32) error {
+	var names []string
+	if err := svc.group.Read(func(st *state.State) {
+		if st.Directory != nil {
+			names = st.Published.Map.Sets
+		}
+	}); err != nil {
+		return err
+	}
+	for _, set := range names {
+		if set == svc.cfg.Set {
+			continue
+		}
+		rep, err := svc.CheckQuorum(ctx, set, svc.Addresses(set))
+		if err != nil {
+			return err
+		}
+		if rep.ClusterVersion < version {
+			return fmt.Errorf("set %q is still at cluster version %d", set, rep.ClusterVersion)
+		}
+	}
+	return nil
+}
+
 // checkMove verifies that a migration between two open Sets can start. The target's
 // reachable stores must support the migration protocol and have enough disk space for the keys. Counting the
 // keys stops after moveCountMax, except in a dry run. With MaxKeys, it is left to the caller.
 func (svc *Service) checkMove(
 	ctx context.Context, q *seqpb.SetMoveRequest, plan []sets.Range, from, to *seqpb.PartStateReply,
 ) (keys uint64, err error) {
-	if to.Store == "" {
-		to.Store = "(its leader)"
-	}
 	stores := append(svc.askStores(ctx, q.To), to)
 	want := max(from.Version, state.MovesVersion)
 	for _, s := range stores {
@@ -161,7 +184,7 @@ func (svc *Service) checkLost(ctx context.Context, id sets.MoveID) error {
 	case m.PartState == sets.PartCommitted:
 		return committed(&m)
 	}
-	if _, err := svc.CheckQuorum(ctx, m.To, svc.Addresses(m.To)); err == nil {
+	if _, err := svc.askLeader(ctx, m.To, svc.Addresses(m.To)); err == nil {
 		return fmt.Errorf("set %q answers, so it is not lost: move %d ends by itself once it is aborted", m.To, id)
 	}
 	return nil

@@ -121,7 +121,7 @@ func (d *driver) sweep(own []sets.Range) (swept int, err error) {
 				return swept, err
 			}
 			after, done = page.Next, page.Done
-			err = bulk.Each(d.ctx, svc.leader.Gate(), page.Records, d.deleteRecords)
+			err = bulk.Each(d.ctx, svc.leader.Throttle(), page.Records, d.deleteRecords)
 			if errors.Is(err, errRangesChanged) {
 				return swept, nil // the caller starts over
 			}

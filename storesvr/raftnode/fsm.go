@@ -18,7 +18,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/changefeed"
 	"github.com/seqsvr/seqsvr/internal/growth"
-	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
@@ -69,9 +68,6 @@ type fsm struct {
 	restores uint64
 	err      error
 }
-
-// fileBackend has the methods that only a backend on a disk needs; see disk.Store.
-type fileBackend = statefile.Backend[*state.Meta]
 
 var _ raft.BatchingFSM = (*fsm)(nil)
 
@@ -186,7 +182,7 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 		}
 	}
 	f.appendedAt = l.AppendedAt
-	if store, ok := f.keys.(fileBackend); ok {
+	if store, ok := f.keys.(durable.FileBackend); ok {
 		store.ReadAhead(keysOf(c))
 	}
 	if rep, err = f.change(l.Index, c); err != nil {
@@ -462,19 +458,11 @@ func (f *fsm) flush(ctx context.Context) error {
 	if f.err != nil {
 		return f.err
 	}
-	store, ok := f.keys.(fileBackend)
+	store, ok := f.keys.(durable.FileBackend)
 	if !ok {
 		return f.keys.Flush(ctx, f.st.Applied, &f.st.Meta)
 	}
-	if err := store.Checkpoint(ctx, f.st.Applied, &f.st.Meta); err != nil || f.st.ClusterVersion() >= state.AgeVersion {
-		return err
-	}
-	// Release 0.4.0 can still open this data, and needs several times the memory for a journal.
-	if err := f.keys.Flush(ctx, f.st.Applied, &f.st.Meta); err != nil {
-		return fmt.Errorf("the state is saved, but its journal is not merged, so a rollback to 0.4.0 needs more memory; "+
-			"to avoid that, start and stop this binary with a longer stop_timeout: %w", err)
-	}
-	return nil
+	return store.Checkpoint(ctx, f.st.Applied, &f.st.Meta)
 }
 
 // scan reads a page of records and the Set's metadata, both as of the same log entry. New entries

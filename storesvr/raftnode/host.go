@@ -86,7 +86,8 @@ func (h *host) Meet(in raftnet.Preamble) error {
 	own := h.Preamble(in.Node)
 	err := own.Disagrees(&in)
 	if err == nil {
-		err = checkSupport(&in, h.ClusterVersion())
+		// To Raft, a store of an older release is cut off. It never receives the entry that raises the Set.
+		err = checkSupport(&in, max(state.MinVersion, h.ClusterVersion()))
 	}
 	if err == nil {
 		h.noteMembership(&in)

@@ -104,8 +104,7 @@ func (g *Group) GenerationOf(id string) string {
 }
 
 // HasGeneration reports whether this node has caught up, and still has the version of its data that
-// a peer saw earlier. The token identifies that version. It is empty if the peer runs seqsvr 0.3.0
-// or older.
+// a peer saw earlier. The token identifies that version.
 func (g *Group) HasGeneration(token string) bool {
 	var seen disk.Mark
 	_, _ = fmt.Sscan(token, &seen.Number, &seen.ID)

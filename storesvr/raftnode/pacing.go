@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 )
 
 const (
@@ -52,7 +53,7 @@ func (g *Group) overloaded() bool {
 // size of the file covers a process that has not taken one, and a state that has grown since.
 func (f *fsm) estimateKeys() uint64 {
 	keys := f.snapshotKeys.Load()
-	if store, ok := f.keys.(fileBackend); ok {
+	if store, ok := f.keys.(durable.FileBackend); ok {
 		return max(keys, uint64(max(0, store.LiveBytes()))/fileBytesPerName)
 	}
 	return keys

@@ -21,8 +21,8 @@ func (g *Group) ClusterVersion() uint32 {
 	return g.fsm.st.ClusterVersion()
 }
 
-// walVersion is the cluster version from which a store writes its log through raft.wal. Before that,
-// the operator may still roll the store back to a release that does not know the file.
+// walVersion is the cluster version from which a store writes its log through raft.wal. An older
+// Set refuses this binary, and the store's old release, which does not know the file, must then start again.
 const walVersion = 10
 
 // These bound the pause before a store tries again to create raft.wal.

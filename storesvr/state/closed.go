@@ -72,7 +72,7 @@ func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 		s.Recovery.Exempt = *c.Exempt
 	}
 	s.Meta.RouteVersion = index
-	if s.ClusterVersion() >= RoundVersion {
+	if s.skipsDirectoryVersions() {
 		s.SkipDirectoryVersions()
 	}
 	if keepFence {

@@ -23,7 +23,7 @@ func changeDirectory(s *State, index uint64, rep *Reply, change func(*sets.Direc
 		return RefusedDirectory
 	}
 	if d.Map.Version != version {
-		if s.Closed != "" && s.ClusterVersion() >= RoundVersion {
+		if s.Closed != "" && s.skipsDirectoryVersions() {
 			d.Map.Version += directoryVersionsSkipped // nodes may have cached a higher map version before the data loss
 		}
 		s.Published = d.Published
@@ -312,9 +312,6 @@ func shortened(t string) string {
 	return t[:n] + dots
 }
 
-// spaceListVersion is the cluster version from which a user can be restricted to several spaces.
-const spaceListVersion = 7
-
 // CheckKeysOf validates a user's key restrictions. Each space must exist, and a prefix is
 // allowed only for string keys.
 func (m *Meta) CheckKeysOf(u *access.User) error {
@@ -322,7 +319,7 @@ func (m *Meta) CheckKeysOf(u *access.User) error {
 		return nil
 	}
 	names, spaces := strings.Split(u.Space, ","), m.Spaces()
-	if len(names) > 1 && m.ClusterVersion() < spaceListVersion {
+	if len(names) > 1 && !m.allowsSpaceLists() {
 		return fmt.Errorf("user %q can have several spaces once all nodes are upgraded", u.Name)
 	}
 	for _, name := range names {

@@ -18,9 +18,6 @@ import (
 // which the flag is set may lack any of those records, so it says nothing about the numbers that the space
 // has issued. Package cmd/internal/copies has the consequences for restores.
 
-// DropSpaceVersion is the cluster version that introduced DropSpace.
-const DropSpaceVersion = 9
-
 // DropSpace drops a space, unless it is dropped already. Only the directory Set accepts the command.
 type DropSpace struct{ Space string }
 

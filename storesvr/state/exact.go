@@ -149,7 +149,7 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	s.put(op.Key, rec.releasedAt(res.Bound))
 	s.grew(op.Key, last, res.Bound, false)
 	entry := request.Answered(last+1, uint32(op.Step))
-	entry.Counted = s.MarksEvicted() && terms.Counted(&op.ID)
+	entry.Counted = s.marksEvicted() && terms.Counted(&op.ID)
 	s.markEvicted(log, log.Add(entry))
 	return res
 }

@@ -14,9 +14,6 @@ import (
 // therefore only raises counters, which is safe. Each Reopen replaces the list, so a later restore
 // without a file ends it.
 
-// ExemptVersion is the cluster version that introduced Recovery.Exempt.
-const ExemptVersion = 10
-
 func (m *Meta) isExempt(space terms.SpaceID) bool { return slices.Contains(m.Recovery.Exempt, space) }
 
 // UntouchedIn returns the counter value at which a new key of a space starts.

@@ -29,9 +29,6 @@ import (
 //
 // chaos/model checks these rules together with those of parcels.go.
 
-// GrantVersion is the cluster version that introduced grants.
-const GrantVersion = 7
-
 // Grant gives the keys of one space that were reserved in the epoch Lost to the epoch To. Each gets Step
 // numbers above its bound.
 type Grant struct {

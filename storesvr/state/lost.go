@@ -26,7 +26,7 @@ func (c RemoveLost) apply(s *State, _ uint64, rep *Reply) Refusal {
 
 // recordLost lists an expired session's node as lost, unless the node already has another session.
 func (m *Meta) recordLost(expired *SessionState) {
-	if m.ClusterVersion() < 2 {
+	if !m.recordsLostNodes() {
 		return
 	}
 	for _, ses := range m.Sessions {

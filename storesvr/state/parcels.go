@@ -33,9 +33,6 @@ import (
 //
 // The fence of batches and epochs rejects every late or repeated operation.
 
-// ParcelVersion is the cluster version that introduced parcels.
-const ParcelVersion = 6
-
 // reservingEpoch returns the epoch that the section's live reservations have in their records.
 func (st *SectionState) reservingEpoch() terms.Epoch {
 	if st.Inherited != 0 {

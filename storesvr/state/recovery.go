@@ -12,12 +12,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// RecoveryVersion is the cluster version that introduced the Recovery type.
-const RecoveryVersion = 3
-
-// LineageVersion is the cluster version that introduced Recovery.Ancestors.
-const LineageVersion = 7
-
 const restoresKept = 16
 
 // Recovery is what a Set records about its backups and restores.

@@ -2,10 +2,6 @@ package state
 
 import "slices"
 
-// RoundVersion is the cluster version that introduced the Round command, the commit stream and
-// exact spaces.
-const RoundVersion = 4
-
 // Round is one log entry that combines several AllocSvr batches. They are applied in order, and
 // each is accepted or rejected independently.
 type Round struct {
@@ -23,7 +19,7 @@ type Round struct {
 }
 
 func (c Round) apply(s *State, index uint64, rep *Reply) Refusal {
-	precedesImport := len(c.Batches) == 0 && s.MarksEvicted()
+	precedesImport := len(c.Batches) == 0 && s.marksEvicted()
 	if s.Requests.Used() || precedesImport || slices.ContainsFunc(c.Batches, allocates) {
 		c.tick(s)
 	}
@@ -38,7 +34,7 @@ func (c Round) apply(s *State, index uint64, rep *Reply) Refusal {
 // tick ages the request IDs. It uses only values from the log entry, so all replicas forget the
 // same IDs.
 func (c Round) tick(s *State) {
-	if c.AgeMS == 0 && s.MarksEvicted() { // The version rose after the round was proposed.
+	if c.AgeMS == 0 && s.marksEvicted() { // The version rose after the round was proposed.
 		c.AgeMS = max(1, s.Requests.AgeMS)
 	}
 	if c.AgeMS == 0 || s.Bugs.AgeByWallClock {

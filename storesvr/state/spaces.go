@@ -5,9 +5,6 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// SpaceSettingsVersion is the cluster version that introduced the commands below.
-const SpaceSettingsVersion = 6
-
 // These commands change settings of a space that the stores only pass on. Only the directory Set
 // accepts them.
 type (

@@ -1,5 +1,9 @@
 package state
 
+import (
+	"fmt"
+)
+
 // MaxVersion is the highest cluster version that this binary understands.
 // docs/develop/storage-formats.md describes how to add one.
 const MaxVersion = 10
@@ -7,20 +11,64 @@ const MaxVersion = 10
 // MinVersion is the cluster version of the previous release. A Set never serves below it.
 const MinVersion = 10
 
-// AgeVersion is the cluster version from which request IDs age on a monotonic clock, and generated
-// ones are kept apart.
-const AgeVersion = 5
+// CheckMinVersion returns an error if a running Set is below MinVersion. Its nodes are then of a release
+// that ignores what it does not know in a request.
+func CheckMinVersion(set string, version uint32) error {
+	if version < MinVersion {
+		return fmt.Errorf("set %s is at cluster version %d, and this release needs %d: "+
+			"stop the whole cluster, and upgrade all nodes", set, max(1, version), MinVersion)
+	}
+	return nil
+}
 
-// SettleManyVersion is the cluster version that introduced SettleMany.
-const SettleManyVersion = 8
+// These cluster versions introduced commands or operations. Package codec labels each encoding with the
+// lowest version that has all its parts.
+const (
+	// RecoveryVersion introduced NoteRecovery and RestoreUsers.
+	RecoveryVersion = 3
+	// RoundVersion introduced Round and exact spaces.
+	RoundVersion = 4
+	// AgeVersion introduced Round.AgeMS.
+	AgeVersion = 5
+	// ParcelVersion introduced parcels.
+	ParcelVersion = 6
+	// SpaceSettingsVersion introduced SetMaxJump and SetWorkers.
+	SpaceSettingsVersion = 6
+	// GrantVersion introduced grants.
+	GrantVersion = 7
+	// SettleManyVersion introduced SettleMany.
+	SettleManyVersion = 8
+	// DropSpaceVersion introduced DropSpace.
+	DropSpaceVersion = 9
+)
 
-// evictedVersion is the cluster version from which a Set refuses the generated request IDs that it may
-// have evicted, and keeps generated ones apart in a migration.
-const evictedVersion = 6
+// The conditions below are all the ways in which the cluster version changes what a command does. Each is
+// true in every Set that serves, and yet none may be removed. The replicas of an older Set stop at different
+// entries of its log, and this binary applies the rest. An entry must then have the effect that it had in the
+// old release, or the replicas diverge.
 
-// MarksEvicted reports whether the cluster version has Meta.Evicted, and the fields of ImportRequests
-// that go with it.
-func (m *Meta) MarksEvicted() bool { return m.ClusterVersion() >= evictedVersion }
+// recordsLostNodes reports whether an expired session adds its node to Meta.Lost.
+func (m *Meta) recordsLostNodes() bool { return m.ClusterVersion() >= 2 }
+
+// skipsDirectoryVersions reports whether a reopening, and a change of the map in a closed Set, skip the
+// versions that a data loss may have hidden.
+func (m *Meta) skipsDirectoryVersions() bool { return m.ClusterVersion() >= 4 }
+
+// agesRequestsMonotonically reports whether imported request IDs age on the clock of package requestlog,
+// rather than on the wall clock.
+func (m *Meta) agesRequestsMonotonically() bool { return m.ClusterVersion() >= 5 }
+
+// keepsGeneratedApart reports whether generated request IDs go to Meta.Generated.
+func (m *Meta) keepsGeneratedApart() bool { return m.ClusterVersion() >= 5 }
+
+// marksEvicted reports whether the Set refuses the generated request IDs that it may have evicted.
+func (m *Meta) marksEvicted() bool { return m.ClusterVersion() >= 6 }
+
+// marksSalted reports whether Meta.Evicted also marks salted request IDs.
+func (m *Meta) marksSalted() bool { return m.ClusterVersion() >= 7 }
+
+// allowsSpaceLists reports whether a user can be restricted to several spaces.
+func (m *Meta) allowsSpaceLists() bool { return m.ClusterVersion() >= 7 }
 
 // ClusterVersion is the version that every node of the Set understands. No
 // command or field of a later version is replicated.

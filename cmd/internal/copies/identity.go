@@ -184,8 +184,7 @@ func (p *Plan) checkIgnored(all []*Copy, anchor *Copy) error {
 		anchor.Name, anchor.Whose(), q.Cluster, Quote(ignored[0].Name), ignored[0].Whose(), strings.Join(flags, " "))
 }
 
-// checkVersion refuses to recover data that this binary could not run. A restore replays only what it knows,
-// and backups are written so that older releases can do that.
+// checkVersion refuses to recover data that this binary could not run. A restore replays only what it knows.
 func (p *Plan) checkVersion() error {
 	version := p.Base.Meta.ClusterVersion()
 	if version <= state.MaxVersion {

@@ -109,9 +109,7 @@ func (m *merger) mergeMeta(settings *state.Meta, all []*Copy) {
 		}
 		meta.Untouched = max(meta.Untouched, c.withMissed(c.Untouched))
 		meta.Raised = max(meta.Raised, c.withMissed(c.Meta.Raised))
-		if meta.ClusterVersion() >= state.RecoveryVersion {
-			meta.Recovery.Restores = slices.Concat(meta.Recovery.Restores, c.Meta.Recovery.Restores)
-		}
+		meta.Recovery.Restores = slices.Concat(meta.Recovery.Restores, c.Meta.Recovery.Restores)
 		if c.Progress().Related(all[0].Progress()) {
 			m.raiseVersionsTo(c)
 		}

@@ -197,7 +197,6 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 		im.AsJSON(importSummary{ImportJSON: im.raiser.ImportJSON})
 		return fmt.Errorf("nothing was imported: %w", app.OneLine(err))
 	}
-	im.warnOfOldNodes(ctx)
 	im.warnOfCutover(ctx)
 	if !im.dry && !slices.Contains(args, "-") && app.IsTerminalReader(c.InOrStdin()) {
 		if err := im.Confirm(c, im.yes, fmt.Sprintf("import %d counters, which cannot be lowered again", im.spool.Count-im.repeated)); err != nil {
@@ -324,18 +323,6 @@ func (im *importing) checkInput() error {
 		return fmt.Errorf("%w (%d of %d rows are invalid; --skip-invalid imports the others)", im.firstRejection, rejected, rejected+im.spool.Count)
 	}
 	return im.countRepeats()
-}
-
-// warnOfOldNodes warns if a Set runs an old version that records imported numbers as gaps. It
-// ignores errors, because an import does not require admin access.
-func (im *importing) warnOfOldNodes(ctx context.Context) {
-	const issuedSince = 2
-	status, _ := app.AskOnce(ctx, im.App, im.Servers, im.Timeout, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
-	for _, s := range status.GetSets() {
-		if s.Sections > 0 && s.ClusterVersion < issuedSince {
-			warn(im.App, "Set %s is not fully upgraded, so it records imported numbers as gaps", s.Name)
-		}
-	}
 }
 
 func (im *importing) warnOfCutover(ctx context.Context) {

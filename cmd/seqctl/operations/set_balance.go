@@ -1,7 +1,6 @@
 package operations
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -209,8 +208,7 @@ func (b *balancing) rehearse(ctx context.Context, moves []balance.Move) (possibl
 			b.leftOut = append(b.leftOut, m)
 			continue
 		}
-		// A first Set of an older release reports only its own warning.
-		if problem = cmp.Or(problem, found.Warning); problem != "" {
+		if problem != "" {
 			warnings = append(warnings, "warning: "+problem)
 		}
 		received[m.To] = unused.Target.After(unused.Source)

@@ -75,14 +75,7 @@ func AddSpace(ctx context.Context, a *app.App, s terms.Space) error {
 }
 
 func addSpace(ctx context.Context, a *app.App, s terms.Space) (terms.Space, error) {
-	var err error
-	switch {
-	case s.Dropped: // An older server would ignore the flag, and add a live space.
-		err = requireVersion(ctx, a, "dropped spaces", state.DropSpaceVersion)
-	case s.Exact:
-		err = requireVersion(ctx, a, "exact spaces", state.RoundVersion)
-	}
-	if err != nil {
+	if err := requireMinVersion(ctx, a); err != nil {
 		return terms.Space{}, err
 	}
 	q := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Exact: s.Exact}}
@@ -122,11 +115,7 @@ func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.S
 var spaceCall = app.AdminCall{Interrupted: "it may or may not have been done: see seqctl space list", See: "seqctl space list"}
 
 func changeSpace(ctx context.Context, a *app.App, to *seqpb.Space, setting string) (terms.Space, error) {
-	feature, version := "exact spaces", uint32(state.RoundVersion)
-	if setting != status.SettingExact {
-		feature, version = "these settings", state.SpaceSettingsVersion
-	}
-	if err := requireVersion(ctx, a, feature, version); err != nil {
+	if _, err := UpgradedSets(ctx, a); err != nil {
 		return terms.Space{}, err
 	}
 	rep, err := app.Ask(ctx, a, spaceCall, (*rpc.AdminConn).SpaceSet, &seqpb.SpaceSetRequest{Space: to, Setting: setting})
@@ -136,17 +125,31 @@ func changeSpace(ctx context.Context, a *app.App, to *seqpb.Space, setting strin
 	return confirmSpace(ctx, a, rep.Space)
 }
 
-// requireVersion refuses a feature whose request older servers would ignore or misread.
-func requireVersion(ctx context.Context, a *app.App, feature string, version uint32) error {
+// UpgradedSets returns all Sets, unless one of them is below state.MinVersion. Older servers ignore the fields
+// that they do not know: they would add a dropped space as a live one, whose numbers start again.
+func UpgradedSets(ctx context.Context, a *app.App) ([]answers.Set, error) {
 	all, err := AllSets(ctx, a, "")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if i := slices.IndexFunc(all, func(s answers.Set) bool { return s.ClusterVersion < version }); i >= 0 {
-		return fmt.Errorf("%s need cluster version %d, and set %s is at version %d: finish upgrading all nodes first",
-			feature, version, all[i].Name, all[i].ClusterVersion)
+	for i := range all {
+		if err := state.CheckMinVersion(all[i].Name, all[i].ClusterVersion); err != nil {
+			return nil, err
+		}
 	}
-	return nil
+	return all, nil
+}
+
+// requireMinVersion makes the same check for a change that does not need all Sets. It passes over a Set that does
+// not answer.
+func requireMinVersion(ctx context.Context, a *app.App) error {
+	rep, err := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
+	for _, s := range rep.GetSets() {
+		if err == nil && s.Sections > 0 {
+			err = state.CheckMinVersion(s.Name, s.ClusterVersion)
+		}
+	}
+	return err
 }
 
 // confirmSpace returns the space of a reply, once the servers know it.

@@ -22,7 +22,6 @@ import (
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
-	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // The stores drop only an exact space that lies wholly in the first Set (storesvr/state/dropspace.go). This
@@ -63,7 +62,7 @@ It returns once the counters are deleted. If it is interrupted, run it again.`,
 
 func (d *spaceDropping) run(c *cobra.Command, args []string) error {
 	ctx := c.Context()
-	if err := requireVersion(ctx, d.App, "drops", state.DropSpaceVersion); err != nil {
+	if _, err := UpgradedSets(ctx, d.App); err != nil {
 		return err
 	}
 	space, err := checkDrop(ctx, d.App, args[0])

@@ -113,8 +113,8 @@ func sumKeys(all []answers.Set, spaces []terms.Space) (map[string]uint64, error)
 		for _, space := range spaces {
 			at := slices.IndexFunc(said.GetSpaceKeys(), func(k *seqpb.SpaceKeys) bool { return k.Space == space.Name })
 			if at < 0 || space.Dropped && !slices.Contains(said.GetDroppedSpaces(), space.Name) {
-				return nil, fmt.Errorf("set %s has no count of space %s: its leader is missing, new, or of an "+
-					"older release: see seqctl status", all[i].Name, space.Name)
+				return nil, fmt.Errorf("set %s has no count of space %s: its leader is missing or new: see seqctl status",
+					all[i].Name, space.Name)
 			}
 			counts[space.Name] += said.GetSpaceKeys()[at].Keys
 		}

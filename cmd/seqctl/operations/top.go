@@ -103,7 +103,7 @@ func incomplete(r *top.Report, slow bool) error {
 		reasons = append(reasons, strings.Join(r.Lost, ", ")+": "+cause)
 	}
 	if slow && len(r.NoSlowLog) > 0 {
-		const cause = "a node logs no slow requests if its slow_threshold is 0, or its release is 0.9.0 or older"
+		const cause = "a node logs no slow requests if its slow_threshold is 0"
 		reasons = append(reasons, strings.Join(r.NoSlowLog, ", ")+": "+cause)
 	}
 	if len(reasons) == 0 {

@@ -17,7 +17,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
-	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // This file carries the drops of a backup over to the cluster. Package copies decides which.
@@ -98,7 +97,6 @@ func (r *restoring) firstSet() *answers.Set { return &r.sets[len(r.sets)-1] }
 
 // checkDrops finds the live spaces to drop. It refuses, before anything has changed, if that would fail.
 func (r *restoring) checkDrops(table *client.Table) error {
-	tooOld := slices.IndexFunc(r.sets, func(s answers.Set) bool { return s.ClusterVersion < state.DropSpaceVersion })
 	closesASet := r.close || slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Closed != "" })
 	for _, name := range r.plan.Dropped() {
 		space, exists := table.Space(name)
@@ -107,10 +105,6 @@ func (r *restoring) checkDrops(table *client.Table) error {
 		})
 		switch {
 		case slices.Contains(r.firstSet().Said.GetDroppedSpaces(), name):
-		case tooOld >= 0:
-			return fmt.Errorf("the backup has the dropped space %s, which needs cluster version %d, and set %s is "+
-				"at version %d: nothing was changed: upgrade all nodes, or use a backup from before the drop",
-				name, state.DropSpaceVersion, r.sets[tooOld].Name, r.sets[tooOld].ClusterVersion)
 		case elsewhere && closesASet:
 			return fmt.Errorf("space %s is dropped in the backup, but this cluster has it in several Sets, and no "+
 				"keys move while a Set is closed: nothing was changed: drop it first, or restore into a new cluster", name)

@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -157,7 +156,6 @@ func reopenSet(ctx context.Context, a *app.App, s *answers.Set, q *seqpb.ReopenS
 	if err != nil {
 		return nil, err
 	}
-	rep.Margin = cmp.Or(rep.Margin, q.Margin) // servers of version 0.2.0 omit this field
 	if rep.WitnessedGrowth > 0 {
 		fmt.Fprintf(a.Err, "set %s: surviving AllocSvrs saw a counter grow by up to %d beyond the stores' data; the margin is %d\n", s.Name, rep.WitnessedGrowth, rep.Margin)
 	}

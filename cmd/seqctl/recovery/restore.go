@@ -304,7 +304,7 @@ func (r *restoring) setMargin() error {
 }
 
 func (r *restoring) inspectSets(ctx context.Context) (err error) {
-	if r.sets, err = operations.AllSets(ctx, r.App, ""); err != nil {
+	if r.sets, err = operations.UpgradedSets(ctx, r.App); err != nil {
 		return err
 	}
 	if i := slices.IndexFunc(r.sets, func(s answers.Set) bool { return s.Said.Directory }); i >= 0 {

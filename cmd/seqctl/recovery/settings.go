@@ -123,7 +123,7 @@ func (r *restoring) makesOrdinary(saved terms.Space) bool {
 	return saved.Name == terms.GeneratorSpace && !saved.Exact && r.takesSettings()
 }
 
-// switchToOrdinary makes no request for a space that is ordinary already, which older servers would refuse.
+// switchToOrdinary makes no request for a space that is ordinary already.
 func (r *restoring) switchToOrdinary(ctx context.Context, name string) error {
 	if !slices.ContainsFunc(r.sets, func(s answers.Set) bool { return slices.Contains(s.Said.ExactSpaces, name) }) {
 		return nil

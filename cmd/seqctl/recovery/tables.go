@@ -13,7 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
-	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // This file has what a restore does for the spaces of --counters.
@@ -34,9 +33,6 @@ func (r *restoring) checkSetsTakeTables() error {
 		case s.Closed == "":
 		case !status.AwaitsRestore(s.Closed):
 			return fmt.Errorf("--counters needs an empty Set, but set %s has data: nothing was changed: %s", s.Name, rebuild)
-		case s.ClusterVersion < state.ExemptVersion: // Older stores would ignore the request, and add the margin.
-			return fmt.Errorf("--counters needs cluster version %d, and set %s is at version %d: nothing was changed: "+
-				"start all its nodes with this release, and repeat the command", state.ExemptVersion, s.Name, s.ClusterVersion)
 		}
 	}
 	if !r.reopens() {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -86,12 +85,7 @@ func (r *tokenRotation) begin(ctx context.Context) error {
 				return err
 			}
 		}
-		err := updateUser(ctx, r.App, &seqpb.User{Name: r.user, TokenHash: hash}, "token_hash")
-		// Release 0.4.0 advises --finish here, which would revoke the token in use.
-		if refusedWith(err, "--finish first") {
-			return access.RotationPending(r.user)
-		}
-		return err
+		return updateUser(ctx, r.App, &seqpb.User{Name: r.user, TokenHash: hash}, "token_hash")
 	})
 	if err != nil {
 		return err
@@ -110,16 +104,7 @@ func (r *tokenRotation) begin(ctx context.Context) error {
 
 // end asks the leader to finish or cancel the rotation, provided that r.keep stays valid.
 func (r *tokenRotation) end(ctx context.Context, field string) error {
-	err := updateUser(ctx, r.App, &seqpb.User{Name: r.user, TokenHash: r.keep}, field)
-	if refusedWith(err, "has no field") {
-		return fmt.Errorf("the leader runs release 0.4.0, which has neither --replace nor --keep: nothing was changed, "+
-			"and the tokens of %s stay valid: upgrade the stores first", r.user)
-	}
-	return err
-}
-
-func refusedWith(err error, text string) bool {
-	return strings.Contains(leaderconn.RefusalOf(err).GetMessage(), text)
+	return updateUser(ctx, r.App, &seqpb.User{Name: r.user, TokenHash: r.keep}, field)
 }
 
 // revokeFormer fails if there is no former token, so that a mistyped user name does not look like a

@@ -48,15 +48,17 @@ func (s *Set) Backup(made time.Time) []byte {
 }
 
 // Source returns a store that dates its backups with the given time.
-func (s *Set) Source(made time.Time) backup.Source { return store{s, made} }
+func (s *Set) Source(made time.Time) backup.Replica { return store{s, made} }
 
-// store implements backup.Source and snapshots.Source.
+// store implements backup.Replica and snapshots.Source.
 type store struct {
 	set  *Set
 	made time.Time
 }
 
 func (s store) Status() raftnode.Status { return raftnode.Status{Applied: s.set.Applied} }
+
+func (store) AwaitCurrent(context.Context) error { return nil }
 
 func (s store) Coverage(bool) (state.Coverage, bool) {
 	return s.set.Coverage(s.set.Recovery.Growth, s.made), true

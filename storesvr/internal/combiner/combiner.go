@@ -47,9 +47,9 @@ type Commit func(round []Batch, proposed func()) ([]state.Reply, error)
 
 // Combiner merges queued batches into commits. It runs a goroutine only while busy.
 type Combiner struct {
-	commit   Commit
-	limit    func() (batches, ops int)
-	overlaps func() bool
+	commit             Commit
+	maxBatches, maxOps int
+	overlaps           func() bool
 	// full is signaled when enough callers are queued to start the next commit without further
 	// delay.
 	full chan struct{}
@@ -74,10 +74,10 @@ type Combiner struct {
 	fastest time.Duration
 }
 
-// New returns a Combiner. The limit function returns how many batches and operations one commit can
-// hold, and overlaps reports whether the next commit may begin before the previous one has ended.
-func New(commit Commit, limit func() (batches, ops int), overlaps func() bool) *Combiner {
-	return &Combiner{commit: commit, limit: limit, overlaps: overlaps, full: make(chan struct{}, 1)}
+// New returns a Combiner. One commit holds at most the given numbers of batches and operations.
+// overlaps reports whether the next commit may begin before the previous one has ended.
+func New(commit Commit, maxBatches, maxOps int, overlaps func() bool) *Combiner {
+	return &Combiner{commit: commit, maxBatches: maxBatches, maxOps: maxOps, overlaps: overlaps, full: make(chan struct{}, 1)}
 }
 
 // Add queues a batch and returns at once. Batches are committed and answered in the order of these calls.
@@ -127,10 +127,9 @@ func answer(round []Batch, replies []state.Reply, err error) {
 // gather waits until the next commit is due and returns its batches. If it returns none, the
 // calling goroutine must exit.
 func (c *Combiner) gather() []Batch {
-	maxBatches, maxOps := c.limit()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for len(c.queue) > 0 && c.callers < c.expected && len(c.queue) < maxBatches {
+	for len(c.queue) > 0 && c.callers < c.expected && len(c.queue) < c.maxBatches {
 		wait := time.Until(c.deadline)
 		if wait <= 0 {
 			if c.waitsLong {
@@ -148,8 +147,8 @@ func (c *Combiner) gather() []Batch {
 		c.mu.Lock()
 	}
 	n, ops := 0, 0
-	for ; n < min(len(c.queue), maxBatches); n++ {
-		if ops += c.queue[n].Ops; n > 0 && ops > maxOps {
+	for ; n < min(len(c.queue), c.maxBatches); n++ {
+		if ops += c.queue[n].Ops; n > 0 && ops > c.maxOps {
 			break
 		}
 		c.callers -= c.queue[n].Callers
@@ -163,7 +162,6 @@ func (c *Combiner) gather() []Batch {
 // expect delays the next commit until most of the clients just answered have sent another request.
 // Otherwise, clients would split into two groups that always wait for each other's commits.
 func (c *Combiner) expect(answered []Batch, took time.Duration) {
-	_, maxOps := c.limit()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	callers := c.callers
@@ -178,7 +176,7 @@ func (c *Combiner) expect(answered []Batch, took time.Duration) {
 	c.expected, c.deadline, c.waitsLong = 0, time.Now().Add(wait), wait > nearWait
 	// Delay only if the last two commits both had many callers, because one burst may not repeat.
 	if min(callers, c.lastCallers) >= busyCallers {
-		c.expected = min(callers*15/16, maxOps/2)
+		c.expected = min(callers*15/16, c.maxOps/2)
 	}
 	c.lastCallers = callers
 }

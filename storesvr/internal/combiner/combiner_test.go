@@ -27,8 +27,6 @@ func echo(seen func([]Batch)) Commit {
 	}
 }
 
-func limit(batches, ops int) func() (int, int) { return func() (int, int) { return batches, ops } }
-
 func never() bool { return false }
 
 func TestBusyCallersShareCommitsAndLoneCallerDoesNotWait(t *testing.T) {
@@ -39,7 +37,7 @@ func TestBusyCallersShareCommitsAndLoneCallerDoesNotWait(t *testing.T) {
 			if commits.Add(1) <= calls {
 				shared.Add(int32(len(round)))
 			}
-		}), limit(100, 4096), never)
+		}), 100, 4096, never)
 		call := func(id byte) time.Duration {
 			began, done := time.Now(), make(chan state.Reply, 1)
 			c.Add(Batch{Data: []byte{id}, Ops: 1, Callers: 1, Done: func(rep state.Reply, _ error) { done <- rep }})
@@ -69,7 +67,7 @@ func TestBusyCallersShareCommitsAndLoneCallerDoesNotWait(t *testing.T) {
 
 func TestOneLargeBatchDoesNotDelayTheNextCaller(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		c := New(echo(func([]Batch) {}), limit(100, 4096), never)
+		c := New(echo(func([]Batch) {}), 100, 4096, never)
 		for _, callers := range []int{1, 20, 1} {
 			began, done := time.Now(), make(chan struct{})
 			c.Add(Batch{Data: []byte{0}, Ops: callers, Callers: callers, Done: func(state.Reply, error) { close(done) }})
@@ -89,7 +87,7 @@ func TestCombinedCommitsPreserveBatchOrderAndRespectSizeLimits(t *testing.T) {
 				ids = append(ids, b.Data...)
 			}
 			rounds = append(rounds, string(ids))
-		}), limit(3, 10), never)
+		}), 3, 10, never)
 		var wg sync.WaitGroup
 		for i, ops := range []int{1, 1, 1, 1, 6, 4, 1, 10} {
 			wg.Add(1)
@@ -105,7 +103,7 @@ func TestCombinedCommitsPreserveBatchOrderAndRespectSizeLimits(t *testing.T) {
 
 func TestCommitErrorIsReportedToEveryBatch(t *testing.T) {
 	lost, got := errors.New("leadership lost"), make(chan error, 2)
-	c := New(func([]Batch, func()) ([]state.Reply, error) { return nil, lost }, limit(10, 10), never)
+	c := New(func([]Batch, func()) ([]state.Reply, error) { return nil, lost }, 10, 10, never)
 	for range 2 {
 		c.Add(Batch{Done: func(_ state.Reply, err error) { got <- err }})
 	}
@@ -119,7 +117,7 @@ func slowCommits(took time.Duration, seen func(round []Batch)) *Combiner {
 		seen(round)
 		time.Sleep(took)
 		return make([]state.Reply, len(round)), nil
-	}, limit(1000, 4096), never)
+	}, 1000, 4096, never)
 }
 
 func timeCall(c *Combiner) time.Duration {

@@ -36,7 +36,7 @@ func script(t *testing.T, play func(s *scripted)) {
 	testenv.Bubble(t, func(t *testing.T) {
 		s := &scripted{t: t, commits: map[string]*scriptedCommit{}}
 		s.overlap.Store(true)
-		s.Combiner = New(s.commit, limit(100, 4096), s.overlap.Load)
+		s.Combiner = New(s.commit, 100, 4096, s.overlap.Load)
 		play(s)
 	})
 }
@@ -207,7 +207,7 @@ func TestOverlapShortensTheWaitOfCallersOnASchedule(t *testing.T) {
 			proposed()
 			time.Sleep(took)
 			return make([]state.Reply, len(round)), nil
-		}, limit(1000, 4096), always)
+		}, 1000, 4096, always)
 		var total atomic.Int64
 		var wg sync.WaitGroup
 		for range calls {

@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"io"
+	"iter"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
@@ -61,6 +62,17 @@ type Backend interface {
 	Cut(f disk.Filter, after terms.Key, limit int) Cut
 	// Flush persists the state up to index, so that a restart need not replay those entries.
 	Flush(ctx context.Context, index uint64, meta *state.Meta) error
+}
+
+// FileBackend has the methods that only a Backend on a disk has; see disk.Store. A store finds them by
+// type assertion, so a wrapper that lacks one would silently disable them all. Add any further
+// optional method here, because the simulator's wrapper forwards this interface.
+type FileBackend interface {
+	ReadAhead(iter.Seq[terms.Key])
+	LiveBytes() int
+	Checkpoint(ctx context.Context, index uint64, meta *state.Meta) error
+	Dirty() int
+	Flushes() (n uint64, took time.Duration)
 }
 
 // Cut is a point-in-time page of records. The caller must either read it once or close it.
@@ -121,7 +133,7 @@ func OpenDisk(dir string, want disk.Identity, log *zap.Logger, o disk.Options) (
 
 type diskBackend struct{ *disk.Store }
 
-var _ statefile.Backend[*state.Meta] = diskBackend{}
+var _ FileBackend = diskBackend{}
 
 func (b diskBackend) Snapshot(index uint64, meta *state.Meta) (SnapshotView, error) {
 	return b.Store.Snapshot(index, meta)

@@ -138,9 +138,3 @@ func DecodeMeta(b []byte) (m state.Meta, err error) {
 	}
 	return m, nil
 }
-
-// MetaAtVersion returns a copy of m without the fields of later cluster versions.
-func MetaAtVersion(m *state.Meta, version uint32) (state.Meta, error) {
-	v := byte(min(max(version, 1), state.MaxVersion))
-	return DecodeMeta(putFields([]byte{v}, reflect.ValueOf(m).Elem(), v))
-}

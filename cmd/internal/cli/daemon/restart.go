@@ -29,8 +29,7 @@ import (
 
 const (
 	checkFlag = "check-restart"
-	// versionFlag asks a binary whether it supports a given cluster version. Old binaries that lack
-	// this flag support only version 1, so it is correct that they fail.
+	// versionFlag asks a binary whether it supports a given cluster version.
 	versionFlag = "check-cluster-version"
 	// exitIncompatible is the exit code with which a new binary reports that it cannot use the
 	// running server's shared memory.
@@ -51,11 +50,14 @@ const (
 // fail to start.
 func Restartable(c *cobra.Command, heritage func() (string, error)) *cobra.Command {
 	running := c.Flags().String(checkFlag, "", "like --check-config, but exit with status 3 if this binary cannot resume the given arena format")
-	version := c.Flags().Uint32(versionFlag, 1, "fail if this binary does not support the given cluster version")
+	version := c.Flags().Uint32(versionFlag, state.MinVersion, "fail if this binary does not support the given cluster version")
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *version > state.MaxVersion {
-			return errTooOld(*version)
+			return fmt.Errorf("this binary is too old for cluster version %d: install a newer one", *version)
+		}
+		if err := state.CheckMinVersion("of this node", *version); err != nil {
+			return err
 		}
 		if *running == "" {
 			return run(c, args)
@@ -73,10 +75,6 @@ func Restartable(c *cobra.Command, heritage func() (string, error)) *cobra.Comma
 		return err
 	}
 	return c
-}
-
-func errTooOld(version uint32) error {
-	return fmt.Errorf("this binary is too old for cluster version %d: install a newer one", version)
 }
 
 // Restarts validates and queues requests to restart a server in place.
@@ -118,14 +116,11 @@ func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
 	if current := r.version.Load(); current != nil {
 		version = (*current)()
 	}
-	if version > 1 {
+	if version >= state.MinVersion { // A server that has no session yet does not know the version.
 		c.Args = append(c.Args, fmt.Sprintf("--%s=%d", versionFlag, version))
 	}
 	c.Stderr, c.WaitDelay = &said, time.Second
 	if err = c.Run(); err != nil {
-		if strings.Contains(said.String(), "unknown flag: --"+versionFlag) {
-			return false, fmt.Errorf("%s: %w", path, errTooOld(version))
-		}
 		var exit *exec.ExitError
 		if handsBack = errors.As(err, &exit) && exit.ExitCode() == exitIncompatible; !handsBack {
 			return false, fmt.Errorf("%s: %w: %s", path, err, strings.Join(strings.Fields(said.String()), " "))
