@@ -132,7 +132,7 @@ func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*s
 func (f *adminForwarder) Top(context.Context, *seqpb.TopRequest) (*seqpb.TopReply, error) {
 	sampler := f.traffic.Top
 	return &seqpb.TopReply{
-		Entries: sampler.Estimate(time.Now()).Entries, Slow: f.slow.Recent(),
+		Entries: sampler.Estimate(time.Now()), Slow: f.slow.Recent(),
 		UsedSpaces: sampler.Spaces.Names(), GeneratorSpaces: sampler.Spaces.Generators(),
 	}, nil
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/leader"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -216,7 +218,7 @@ func (n *Node) passOf(id terms.SessionID, node string) (pass []byte) {
 func executeBatch(n *Node, cluster string, b state.Batch) (state.Reply, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	rep, err := n.leader.Store().Execute(ctx, &seqpb.ExecuteRequest{ClusterId: cluster, Pass: n.passOf(b.Session, ""), Batch: codec.EncodeCommand(nil, b)})
+	rep, err := executeAt(ctx, n.leader.Store(), &seqpb.ExecuteRequest{ClusterId: cluster, Pass: n.passOf(b.Session, ""), Batch: codec.EncodeCommand(nil, b)})
 	if err != nil {
 		return state.Reply{}, err
 	}
@@ -358,4 +360,20 @@ func (a *alloc) releaseFrozen(d *seqpb.Directive) {
 func (a *alloc) crash() {
 	a.pipe.cancel()
 	<-a.done
+}
+
+// executeAt commits a batch, and waits for its outcome.
+func executeAt(ctx context.Context, at *leader.Store, q *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error) {
+	type outcome struct {
+		rep *seqpb.ExecuteReply
+		err error
+	}
+	done := make(chan outcome, 1)
+	at.StartExecute(q, func(rep *seqpb.ExecuteReply, err error) { done <- outcome{rep, err} })
+	select {
+	case o := <-done:
+		return o.rep, o.err
+	case <-ctx.Done():
+		return nil, &raftnode.UnknownOutcomeError{Err: ctx.Err()}
+	}
 }

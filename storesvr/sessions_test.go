@@ -127,7 +127,7 @@ func TestFollowerRedirectsToLeader(t *testing.T) {
 		if a.refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NOT_LEADER || a.refusal.Leader != lead.cfg.RPCAddr {
 			t.Fatalf("%v", a.refusal)
 		}
-		rep, err := f.leader.Store().Execute(t.Context(), &seqpb.ExecuteRequest{})
+		rep, err := executeAt(t.Context(), f.leader.Store(), &seqpb.ExecuteRequest{})
 		if err != nil || rep.Refusal.GetLeader() != lead.cfg.RPCAddr {
 			t.Fatalf("%v %v", rep, err)
 		}

@@ -256,7 +256,7 @@ func TestHungDiskOfIdleFollowerIsNamedAndNotCountedOn(t *testing.T) {
 		if rep, _ := lead.admin.RemoveStore(t.Context(), &seqpb.RemoveStoreRequest{Id: good}); rep.Refusal == nil {
 			t.Error("the healthy follower was removed")
 		}
-		if rep, _ := lead.admin.Rebalance(t.Context(), &seqpb.RebalanceRequest{Leader: bad}); rep.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_INVALID {
+		if rep, _ := lead.admin.MoveLeader(t.Context(), &seqpb.MoveLeaderRequest{Store: bad}); rep.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_INVALID {
 			t.Errorf("moving the leadership there: %v", rep)
 		}
 		disks[bad].set(0)

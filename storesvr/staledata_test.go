@@ -112,7 +112,7 @@ func TestLeaderRejectsDifferentBootstrapID(t *testing.T) {
 		h := hello("a1")
 		h.Founding = "other"
 		a := g.attach(h)
-		ex, err1 := n.leader.Store().Execute(t.Context(), &seqpb.ExecuteRequest{ClusterId: own.ClusterID, Founding: "other"})
+		ex, err1 := executeAt(t.Context(), n.leader.Store(), &seqpb.ExecuteRequest{ClusterId: own.ClusterID, Founding: "other"})
 		rd, err2 := n.leader.Store().Read(t.Context(), &seqpb.ReadRequest{ClusterId: own.ClusterID, Founding: "other"})
 		for _, r := range []*seqpb.Refusal{a.refusal, ex.GetRefusal(), rd.GetRefusal()} {
 			if r.GetCode() != seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING {

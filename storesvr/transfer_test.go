@@ -94,8 +94,8 @@ func TestOperatorMovesTheLeadership(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		target := g.follower()
 		time.Sleep(time.Second)
-		move := func(id string) *seqpb.RebalanceReply {
-			rep, err := g.leader().admin.Rebalance(t.Context(), &seqpb.RebalanceRequest{Leader: id, DryRun: true})
+		move := func(id string) *seqpb.MoveLeaderReply {
+			rep, err := g.leader().admin.MoveLeader(t.Context(), &seqpb.MoveLeaderRequest{Store: id})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -107,7 +107,7 @@ func TestOperatorMovesTheLeadership(t *testing.T) {
 		if rep := move(target.cfg.ID); rep.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NOT_READY {
 			t.Errorf("the old leader: %v", rep)
 		}
-		if rep := move(target.cfg.ID); rep.Leader != target.cfg.ID || g.leader() != target {
+		if rep := move(target.cfg.ID); rep.Refusal != nil || g.leader() != target {
 			t.Errorf("the new leader: %v", rep)
 		}
 	})

@@ -110,7 +110,7 @@ func (p *dropPlay) drop(stop <-chan struct{}) (dropped bool) {
 		case len(elsewhere) > 0:
 			p.migrate(away, home, elsewhere, 0, stop)
 		case !d.Spaces()[doomed.ID-1].Exact:
-			p.putSpace(&seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: doomed.Name, Exact: true}, Change: true}, stop)
+			p.switchSpace(doomed.Name, true, stop)
 		case p.requestDrop():
 			return true
 		}
@@ -358,8 +358,7 @@ func TestCallsThatWaitAtANodeLearnOfADrop(t *testing.T) {
 	t.Parallel()
 	scenario := trap{tune: oneSection, play: func(p *play) {
 		p.must(p.putSpace(&seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: doomed.Name, Kind: "name"}}, nil), "not added")
-		exact := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: doomed.Name, Exact: true}, Change: true}
-		p.must(p.putSpace(exact, nil), "not switched")
+		p.must(p.switchSpace(doomed.Name, true, nil), "not switched")
 		time.Sleep(time.Second)
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()

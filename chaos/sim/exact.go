@@ -6,6 +6,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -36,13 +37,25 @@ func (c *Cluster) addExactSpace() {
 	c.monitor.violation("the exact space cannot be added")
 }
 
-// putSpace creates a space or changes its mode, and reports whether the leader confirmed the
-// request.
+// putSpace creates a space, and reports whether the leader confirmed the request.
 func (c *Cluster) putSpace(q *seqpb.SpaceAddRequest, stop <-chan struct{}) (done bool) {
 	c.operateAt(c.sets[0], stop, func(ctx context.Context, addr string, op *network.Process) bool {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		rep, err := network.SetAdminConn(c.net.Dial(op, addr)).SpaceAdd(ctx, q)
+		done = err == nil && !refused(rep.Refusal)
+		return done
+	})
+	return done
+}
+
+// switchSpace changes a space's mode, and reports whether the leader confirmed the request.
+func (c *Cluster) switchSpace(name string, exact bool, stop <-chan struct{}) (done bool) {
+	q := &seqpb.SpaceSetRequest{Space: &seqpb.Space{Name: name, Exact: exact}, Setting: status.SettingExact}
+	c.operateAt(c.sets[0], stop, func(ctx context.Context, addr string, op *network.Process) bool {
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		rep, err := network.SetAdminConn(c.net.Dial(op, addr)).SpaceSet(ctx, q)
 		done = err == nil && !refused(rep.Refusal)
 		return done
 	})
@@ -68,7 +81,7 @@ func injectSwitchSpace(x *nemesis) bool {
 	end := x.begin(history.Fault{Name: name, Node: space.Name}, space.Name)
 	x.wg.Go(func() {
 		defer end()
-		if x.c.putSpace(&seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: space.Name, Exact: !space.Exact}, Change: true}, x.stop) {
+		if x.c.switchSpace(space.Name, !space.Exact, x.stop) {
 			x.mu.Lock()
 			defer x.mu.Unlock()
 			x.counts[name]++

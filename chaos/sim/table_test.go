@@ -13,7 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -152,7 +151,7 @@ func TestPairsOfDisastersWithAndWithoutTablesRepeatNoNumber(t *testing.T) {
 				p := play.startDrop(true)
 				defer p.stopLoad()
 				if exact {
-					p.must(p.putSpace(&seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: doomed.Name, Exact: true}, Change: true}, nil), "no switch")
+					p.must(p.switchSpace(doomed.Name, true, nil), "no switch")
 				}
 				time.Sleep(3 * time.Second) // The Sets forget the migration.
 				lost := p.sets[firstLost]

@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -25,7 +27,8 @@ const (
 func addExactSpace(ctx context.Context, stores []string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	return putSpace(ctx, stores, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: exactSpace.Name, Kind: exactSpace.Kind.String(), Exact: true}})
+	q := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: exactSpace.Name, Kind: exactSpace.Kind.String(), Exact: true}}
+	return putSpace(ctx, stores, exactSpace.Name, adminrpc.Unary(new(*seqpb.SpaceAddReply), (*rpc.AdminConn).SpaceAdd, q))
 }
 
 // switchSpaces toggles exact mode on the default spaces until ctx is done. It runs concurrently
@@ -35,13 +38,14 @@ func switchSpaces(ctx context.Context, stores []string, seed uint64, rec *histor
 	for notify.Pause(ctx, time.Duration(rng.Int64N(int64(switchPauseMax)))) {
 		s, start := &spaces[rng.IntN(len(spaces))], rec.Stamp()
 		s.Exact = !s.Exact
-		if putSpace(ctx, stores, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Exact: s.Exact}, Change: true}) == nil {
+		q := &seqpb.SpaceSetRequest{Space: &seqpb.Space{Name: s.Name, Exact: s.Exact}, Setting: status.SettingExact}
+		if putSpace(ctx, stores, s.Name, adminrpc.Unary(new(*seqpb.SpaceSetReply), (*rpc.AdminConn).SpaceSet, q)) == nil {
 			rec.Add(history.Fault{Name: switchFault, Node: s.Name, Start: start, End: rec.Stamp(), Planned: true})
 		}
 	}
 }
 
-func putSpace(ctx context.Context, stores []string, q *seqpb.SpaceAddRequest) error {
+func putSpace(ctx context.Context, stores []string, space string, call adminrpc.Attempt) error {
 	try := func(addr string) error {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
@@ -50,9 +54,9 @@ func putSpace(ctx context.Context, stores []string, q *seqpb.SpaceAddRequest) er
 			return err
 		}
 		defer conn.Close()
-		rep, err := conn.SpaceAdd(ctx, q)
-		if err == nil && rep.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NONE {
-			err = errors.New(rep.Refusal.Message)
+		refusal, err := call(ctx, conn)
+		if err == nil && refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NONE {
+			err = errors.New(refusal.Message)
 		}
 		return err
 	}
@@ -62,7 +66,7 @@ func putSpace(ctx context.Context, stores []string, q *seqpb.SpaceAddRequest) er
 			return nil
 		}
 		if !notify.Pause(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("space %s: %w", q.Space.Name, err)
+			return fmt.Errorf("space %s: %w", space, err)
 		}
 	}
 }

@@ -77,7 +77,6 @@ var rules = withOperations(map[string]Rule{
 	"rpc Control/SpaceSet":    {Admin, Whole},
 
 	"rpc Store/Session":   {Node, Any},
-	"rpc Store/Execute":   {Node, Any},
 	"rpc Store/Read":      {Node, Any},
 	"rpc Store/ReadGaps":  {Node, Any},
 	"rpc Store/Founding":  {Node, Any},

@@ -42,7 +42,7 @@ func TestEachKeyIsSampledOnOneNodeOnly(t *testing.T) {
 			_ = p.Serve(Alloc, CallerOf(t.Context(), c.over), func(r *Request) error {
 				return cmp.Or(r.decodeAlloc(&seqpb.AllocRequest{Uids: []uint64{7, 7, 7}}), r.Run())
 			})
-			got := p.Metrics().Top.Estimate(began.Add(time.Second)).Entries
+			got := p.Metrics().Top.Estimate(began.Add(time.Second))
 			if len(got) != 1 || got[0].Key != "7" || got[0].PerSecond != c.all || got[0].RefusedPerSecond != c.refused {
 				t.Errorf("%+v, want %v keys, of which %v refused", got, c.all, c.refused)
 			}

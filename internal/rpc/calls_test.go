@@ -59,9 +59,9 @@ func TestServicesShareOnePort(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer st.Close()
-	x, err := st.Execute(ctx, &seqpb.ExecuteRequest{Batch: []byte("abc")})
-	if err != nil || string(x.Outcome) != "abc" {
-		t.Fatalf("execute: %v %v", x, err)
+	x, err := st.Founding(ctx, &seqpb.FoundingRequest{})
+	if err != nil || x.Set != "s1" {
+		t.Fatalf("founding: %v %v", x, err)
 	}
 }
 

@@ -119,10 +119,6 @@ func (f *fakeStore) Session(s seqpb.Store_SessionServer) error {
 	}
 }
 
-func (f *fakeStore) Execute(_ context.Context, q *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error) {
-	return &seqpb.ExecuteReply{Outcome: q.Batch}, nil
-}
-
 func (f *fakeStore) Read(context.Context, *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
 	return &seqpb.ReadReply{}, nil
 }
@@ -132,7 +128,7 @@ func (f *fakeStore) ReadGaps(context.Context, *seqpb.ReadGapsRequest) (*seqpb.Re
 }
 
 func (f *fakeStore) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
-	return &seqpb.FoundingReply{}, nil
+	return &seqpb.FoundingReply{Set: "s1"}, nil
 }
 
 // fakePeer reports the size of the payload that it received.

@@ -162,18 +162,17 @@ func (r *Reservoir) rates(now time.Time) map[subject]float64 {
 
 // Estimate returns the node's recent rates. It names the RowsMax busiest keys. The others only count
 // towards their spaces and users.
-func (s *Sampler) Estimate(now time.Time) *seqpb.Top {
+func (s *Sampler) Estimate(now time.Time) (all []*seqpb.TopEntry) {
 	served, refused := s.Served.rates(now), s.Refused.rates(now)
 	named := busiestKeys(served, refused)
 	entries := map[subject]*seqpb.TopEntry{}
-	top := &seqpb.Top{}
 	entryOf := func(of subject) *seqpb.TopEntry {
 		if !named[subject{space: of.space, key: of.key}] {
 			of.key = ""
 		}
 		if entries[of] == nil {
 			entries[of] = &seqpb.TopEntry{Space: of.space, Key: of.key, User: of.user}
-			top.Entries = append(top.Entries, entries[of])
+			all = append(all, entries[of])
 		}
 		return entries[of]
 	}
@@ -185,7 +184,7 @@ func (s *Sampler) Estimate(now time.Time) *seqpb.Top {
 		e.PerSecond += rate
 		e.RefusedPerSecond += rate
 	}
-	return top
+	return all
 }
 
 // busiestKeys returns the RowsMax keys with the highest rates over all users.

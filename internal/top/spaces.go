@@ -69,8 +69,7 @@ func (u *UsedSpaces) NoteName(space *terms.Space, name []byte) {
 	}
 }
 
-// Names returns the used spaces in alphabetical order. They include those of Generators, so that the seqctl of an
-// older release keeps those too.
+// Names returns the used spaces in alphabetical order. They include those of Generators.
 func (u *UsedSpaces) Names() []string {
 	generators := u.Generators()
 	u.mu.Lock()

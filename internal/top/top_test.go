@@ -41,7 +41,7 @@ func reportOf(now time.Time, samplers ...*Sampler) *Report {
 		nodes[fmt.Sprint(i)], byAddr[fmt.Sprint(i)] = fmt.Sprint(i), s
 	}
 	return Gather(context.Background(), Nodes{Names: nodes}, func(_ context.Context, addr string) (*seqpb.TopReply, error) {
-		return &seqpb.TopReply{Entries: byAddr[addr].Estimate(now).Entries}, nil
+		return &seqpb.TopReply{Entries: byAddr[addr].Estimate(now)}, nil
 	}, RowsMax)
 }
 
@@ -101,7 +101,7 @@ func TestZipfLoadOnMillionsOfKeysFitsTheFixedMemory(t *testing.T) {
 			if got := r.Users[1]; got.User != "tenant" || got.RefusedPerSecond != 3 {
 				t.Errorf("the rare refusals: %+v", got)
 			}
-			if n, held := len(s.Estimate(start).Entries), cap(s.Served.current.samples); n > RowsMax+2 || held != servedMax {
+			if n, held := len(s.Estimate(start)), cap(s.Served.current.samples); n > RowsMax+2 || held != servedMax {
 				t.Errorf("%d entries from room for %d samples", n, held)
 			}
 		})

@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
@@ -24,26 +23,9 @@ const (
 	batchesMissedMax = 1 << 32
 )
 
-// Execute commits an AllocSvr's batch and returns its outcome. An error means that the outcome is
-// unknown, unless the error's code states otherwise.
-func (l *Store) Execute(ctx context.Context, q *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error) {
-	type outcome struct {
-		rep *seqpb.ExecuteReply
-		err error
-	}
-	done := make(chan outcome, 1)
-	l.StartExecute(q, func(rep *seqpb.ExecuteReply, err error) { done <- outcome{rep, err} })
-	select {
-	case o := <-done:
-		return o.rep, o.err
-	case <-ctx.Done():
-		return nil, &raftnode.UnknownOutcomeError{Err: ctx.Err()}
-	}
-}
-
-// StartExecute is the asynchronous form of Execute. It retains q.Batch, and commits batches in the
-// order of the calls. done is called exactly once, possibly before StartExecute returns, and must
-// not block.
+// StartExecute commits an AllocSvr's batch. It retains q.Batch, and commits batches in the order of
+// the calls. done is called exactly once, possibly before StartExecute returns, and must not block.
+// An error means that the outcome is unknown, unless the error's code states otherwise.
 //
 // An outcome is sent only after the batch is durable on a quorum and applied, so every later leader
 // knows its numbers. A refusal means that the batch was not applied. If leadership is lost in

@@ -75,10 +75,6 @@ func (s *State) handOver(index uint64, session terms.SessionID, sec terms.Sectio
 	if parcel.Keys(s.Parcels[sec]...) != op.Keys {
 		return OpResult{Refusal: RefusedInvalid}
 	}
-	var res OpResult
-	if s.Eligible(op.Next) {
-		res.Backlog = s.backlog()
-	}
 	st := &s.Sections[sec]
 	st.Inherited, st.Packed = st.reservingEpoch(), true
 	for _, id := range slices.Sorted(maps.Keys(s.Out)) {
@@ -87,17 +83,7 @@ func (s *State) handOver(index uint64, session terms.SessionID, sec terms.Sectio
 		}
 	}
 	s.reassign(index, sec, op.Next)
-	return res
-}
-
-// backlog returns how many packed keys have an owner that has not accepted them yet.
-func (m *Meta) backlog() (keys uint64) {
-	for sec, parts := range m.Parcels {
-		if st := &m.Sections[sec]; st.Packed && st.Owner != 0 {
-			keys += parcel.Keys(parts...)
-		}
-	}
-	return keys
+	return OpResult{}
 }
 
 // takeParcel applies an operation of a packed section's owner.

@@ -129,8 +129,7 @@ type OpResult struct {
 	Replayed bool `since:"4"`
 	// Packed is the part that an OpFetch asked for.
 	Packed string `since:"6"`
-	// Backlog is how many keys of earlier handovers their new owners have yet to load. It is set by an
-	// OpRelease that passes a parcel to another session. Only release 0.6.0 reads it.
+	// Backlog is unused. It keeps its place in the encoding, and stores up to 0.12.0 set it.
 	Backlog uint64 `since:"6"`
 }
 

@@ -11,6 +11,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
@@ -19,7 +20,7 @@ import (
 
 func (f *fixture) limitJumps(t *testing.T, space string, limit uint64) {
 	t.Helper()
-	rep, err := f.conn.SpaceAdd(t.Context(), &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: space, MaxJump: limit}, Change: true, ChangeMaxJump: true})
+	rep, err := f.conn.SpaceSet(t.Context(), &seqpb.SpaceSetRequest{Space: &seqpb.Space{Name: space, MaxJump: limit}, Setting: status.SettingMaxJump})
 	if err != nil || rep.Refusal != nil {
 		t.Fatal(rep, err)
 	}
@@ -118,10 +119,6 @@ func TestEveryProtocolLimitsAndAuditsJumps(t *testing.T) {
 
 	t.Run("users cannot write to the audit log", func(t *testing.T) {
 		if rep, err := f.conn.RecordEvent(t.Context(), &seqpb.RecordEventRequest{Event: &seqpb.Event{Kind: "advance"}}); err != nil || rep.Refusal == nil {
-			t.Errorf("%v, %v", rep, err)
-		}
-		rep, err := f.conn.Events(t.Context(), &seqpb.EventsRequest{Record: &seqpb.Event{Kind: "advance"}})
-		if err != nil || rep.Refusal == nil {
 			t.Errorf("%v, %v", rep, err)
 		}
 	})

@@ -20,9 +20,6 @@ type StatusRequest struct {
 
 	// Between stores, with local: ask no other store. Otherwise two stores that both act as leader would query each other forever.
 	NoProbes bool `protobuf:"varint,50,opt,name=no_probes" json:"no_probes,omitempty"`
-
-	// The older form of Control.Top. Needs the operate role.
-	Top bool `protobuf:"varint,90,opt,name=top" json:"top,omitempty"`
 }
 
 func (x *StatusRequest) Reset() { *x = StatusRequest{} }
@@ -59,13 +56,6 @@ func (x *StatusRequest) GetNoProbes() bool {
 	return false
 }
 
-func (x *StatusRequest) GetTop() bool {
-	if x != nil {
-		return x.Top
-	}
-	return false
-}
-
 type StatusReply struct {
 	Refusal    *Refusal         `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	Cluster    string           `protobuf:"bytes,2,opt,name=cluster" json:"cluster,omitempty"`
@@ -77,7 +67,6 @@ type StatusReply struct {
 	// For a liveness request: the store is shutting down; its vote does not count.
 	Stopping bool `protobuf:"varint,14,opt,name=stopping" json:"stopping,omitempty"`
 	Joining  bool `protobuf:"varint,15,opt,name=joining" json:"joining,omitempty"`
-	Top      *Top `protobuf:"bytes,90,opt,name=top" json:"top,omitempty"`
 }
 
 func (x *StatusReply) Reset() { *x = StatusReply{} }
@@ -140,31 +129,6 @@ func (x *StatusReply) GetJoining() bool {
 		return x.Joining
 	}
 	return false
-}
-
-func (x *StatusReply) GetTop() *Top {
-	if x != nil {
-		return x.Top
-	}
-	return nil
-}
-
-// Top estimates the requests that one AllocSvr finished in the last seconds.
-type Top struct {
-	Entries []*TopEntry `protobuf:"bytes,1,rep,name=entries" json:"entries,omitempty"`
-}
-
-func (x *Top) Reset() { *x = Top{} }
-
-func (x *Top) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
-
-func (x *Top) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
-
-func (x *Top) GetEntries() []*TopEntry {
-	if x != nil {
-		return x.Entries
-	}
-	return nil
 }
 
 // TopEntry is one user's use of one key. Its rates count each key of a request.
@@ -939,9 +903,6 @@ type RebalanceRequest struct {
 
 	// From a stopping store that the quorum needs: leave all sections unowned for a moment.
 	ReleaseAll bool `protobuf:"varint,2,opt,name=release_all" json:"release_all,omitempty"`
-
-	// The older form of Control.MoveLeader. Set dry_run too, so that a leader before 0.6.0 changes nothing.
-	Leader string `protobuf:"bytes,3,opt,name=leader" json:"leader,omitempty"`
 }
 
 func (x *RebalanceRequest) Reset() { *x = RebalanceRequest{} }
@@ -964,13 +925,6 @@ func (x *RebalanceRequest) GetReleaseAll() bool {
 	return false
 }
 
-func (x *RebalanceRequest) GetLeader() string {
-	if x != nil {
-		return x.Leader
-	}
-	return ""
-}
-
 type RebalanceReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	Moves   uint32   `protobuf:"varint,2,opt,name=moves" json:"moves,omitempty"`
@@ -981,9 +935,6 @@ type RebalanceReply struct {
 
 	// For release_all: some sections still have owners, so ask again.
 	Releasing bool `protobuf:"varint,5,opt,name=releasing" json:"releasing,omitempty"`
-
-	// For a request with a leader: that store, which now leads.
-	Leader string `protobuf:"bytes,6,opt,name=leader" json:"leader,omitempty"`
 }
 
 func (x *RebalanceReply) Reset() { *x = RebalanceReply{} }
@@ -1025,13 +976,6 @@ func (x *RebalanceReply) GetReleasing() bool {
 		return x.Releasing
 	}
 	return false
-}
-
-func (x *RebalanceReply) GetLeader() string {
-	if x != nil {
-		return x.Leader
-	}
-	return ""
 }
 
 type AddStoreRequest struct {
@@ -1088,7 +1032,7 @@ type BackupRequest struct {
 	// The caller does not keep the data, so it does not count as a backup of the Set.
 	Transient bool `protobuf:"varint,1,opt,name=transient" json:"transient,omitempty"`
 
-	// The highest cluster version that the caller can read. Releases up to 0.3.0 leave it 0.
+	// The highest cluster version that the caller can read. The call is refused below the Set's.
 	MaxVersion uint32 `protobuf:"varint,2,opt,name=max_version" json:"max_version,omitempty"`
 }
 
@@ -1240,7 +1184,7 @@ type RestoreDetails struct {
 	Ancestors map[string]int64 `protobuf:"bytes,4,rep,name=ancestors" json:"ancestors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 
 	// The IDs of the spaces that get no margin, because the restore has set their true last numbers.
-	// It needs cluster version 10, and a Set that was bootstrapped closed. Older stores ignore it.
+	// It needs a Set that was bootstrapped closed.
 	ExemptSpaces []uint32 `protobuf:"varint,5,rep,packed,name=exempt_spaces" json:"exempt_spaces,omitempty"`
 }
 

@@ -58,7 +58,7 @@ type TopReply struct {
 	// Every space that a request of the same period has named, and generator_spaces. Unlike entries, it is not a sample.
 	UsedSpaces []string `protobuf:"bytes,3,rep,name=used_spaces" json:"used_spaces,omitempty"`
 
-	// It is absent if the node keeps no slow log, as in releases up to 0.9.0.
+	// It is absent if the node keeps no slow log.
 	Slow *SlowLog `protobuf:"bytes,4,opt,name=slow" json:"slow,omitempty"`
 
 	// Every space in which an ID generator has counted within the last day.

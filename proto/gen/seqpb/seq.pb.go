@@ -223,7 +223,7 @@ type AllocReply struct {
 	// Work is queueing at the node. If replies are slow, the caller should send less.
 	Congested bool `protobuf:"varint,13,opt,name=congested" json:"congested,omitempty"`
 
-	// How long the node has had the request. It is 0 below 10 ms, and from releases up to 0.9.0.
+	// How long the node has had the request. It is 0 below 10 ms.
 	TookMs uint32 `protobuf:"varint,14,opt,name=took_ms" json:"took_ms,omitempty"`
 }
 
@@ -526,7 +526,7 @@ type CurrentReply struct {
 	More  bool     `protobuf:"varint,10,opt,name=more" json:"more,omitempty"`
 
 	// If the request has last: for each key, how many of the numbers after it lie in declared gaps,
-	// or -1 if the gaps were not read. Releases up to 0.7.0 leave it empty. Ask Gaps in both cases.
+	// or -1 if the gaps were not read. Ask Gaps in that case.
 	InHoles []int64 `protobuf:"varint,12,rep,packed,name=in_holes" json:"in_holes,omitempty"`
 
 	// As in AllocReply.

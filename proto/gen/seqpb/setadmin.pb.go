@@ -11,13 +11,6 @@ import (
 type SpaceAddRequest struct {
 	// The cluster assigns the space's id.
 	Space *Space `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
-
-	// The older form of Control.SpaceSet: set space.exact on the existing space of that name.
-	Change bool `protobuf:"varint,2,opt,name=change" json:"change,omitempty"`
-
-	// With change: set space.max_jump, or the space's workers, instead. Needs cluster version 6.
-	ChangeMaxJump bool `protobuf:"varint,3,opt,name=change_max_jump" json:"change_max_jump,omitempty"`
-	ChangeWorkers bool `protobuf:"varint,4,opt,name=change_workers" json:"change_workers,omitempty"`
 }
 
 func (x *SpaceAddRequest) Reset() { *x = SpaceAddRequest{} }
@@ -31,27 +24,6 @@ func (x *SpaceAddRequest) GetSpace() *Space {
 		return x.Space
 	}
 	return nil
-}
-
-func (x *SpaceAddRequest) GetChange() bool {
-	if x != nil {
-		return x.Change
-	}
-	return false
-}
-
-func (x *SpaceAddRequest) GetChangeMaxJump() bool {
-	if x != nil {
-		return x.ChangeMaxJump
-	}
-	return false
-}
-
-func (x *SpaceAddRequest) GetChangeWorkers() bool {
-	if x != nil {
-		return x.ChangeWorkers
-	}
-	return false
 }
 
 type SpaceAddReply struct {
@@ -319,8 +291,7 @@ type SetMoveRequest struct {
 	Ranges []*Range `protobuf:"bytes,3,rep,name=ranges" json:"ranges,omitempty"`
 	DryRun bool     `protobuf:"varint,4,opt,name=dry_run" json:"dry_run,omitempty"`
 
-	// Only with dry_run: end the ranges after this many stored keys; 0 for no limit. Releases up to
-	// 0.8.0 ignore it.
+	// Only with dry_run: end the ranges after this many stored keys; 0 for no limit.
 	MaxKeys uint64 `protobuf:"varint,5,opt,name=max_keys" json:"max_keys,omitempty"`
 }
 
@@ -739,7 +710,7 @@ func (x *User) GetHasToken() bool {
 type UserAddRequest struct {
 	User *User `protobuf:"bytes,1,opt,name=user" json:"user,omitempty"`
 
-	// Instead of user: change an existing one. Releases up to 0.3.0 refuse such a request.
+	// Instead of user: change an existing one.
 	Update *UserUpdate `protobuf:"bytes,2,opt,name=update" json:"update,omitempty"`
 }
 
@@ -1027,9 +998,6 @@ type EventsRequest struct {
 
 	// Return at most this many of the newest events; 0 for all.
 	Limit uint32 `protobuf:"varint,2,opt,name=limit" json:"limit,omitempty"`
-
-	// The older form of Control.RecordEvent: append this event, and return none.
-	Record *Event `protobuf:"bytes,3,opt,name=record" json:"record,omitempty"`
 }
 
 func (x *EventsRequest) Reset() { *x = EventsRequest{} }
@@ -1050,13 +1018,6 @@ func (x *EventsRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
-}
-
-func (x *EventsRequest) GetRecord() *Event {
-	if x != nil {
-		return x.Record
-	}
-	return nil
 }
 
 type EventsReply struct {

@@ -19,7 +19,7 @@ type DirectoryRequest struct {
 	// The highest cluster version that the caller supports; 0 means 1.
 	MaxVersion uint32 `protobuf:"varint,6,opt,name=max_version" json:"max_version,omitempty"`
 
-	// Only a leader that has confirmed its leadership may answer. Releases up to 0.4.0 ignore this.
+	// Only a leader that has confirmed its leadership may answer.
 	Linearizable bool `protobuf:"varint,7,opt,name=linearizable" json:"linearizable,omitempty"`
 }
 
@@ -93,7 +93,7 @@ type DirectoryReply struct {
 	// The directory Set's cluster version; 0 means 1.
 	ClusterVersion uint32 `protobuf:"varint,7,opt,name=cluster_version" json:"cluster_version,omitempty"`
 
-	// The directory Set is closed, so its map may be incomplete or stale. False from older stores.
+	// The directory Set is closed, so its map may be incomplete or stale.
 	Closed bool `protobuf:"varint,8,opt,name=closed" json:"closed,omitempty"`
 }
 
@@ -246,7 +246,7 @@ type ExportRequest struct {
 	RequestIds     bool   `protobuf:"varint,10,opt,name=request_ids" json:"request_ids,omitempty"`
 	RequestIdsFrom uint64 `protobuf:"varint,11,opt,name=request_ids_from" json:"request_ids_from,omitempty"`
 
-	// With request_ids: use the fields of the reply that need cluster version 6.
+	// Must be set with request_ids, to show that the caller reads generated_ids.
 	GeneratedApart bool `protobuf:"varint,12,opt,name=generated_apart" json:"generated_apart,omitempty"`
 }
 
@@ -347,10 +347,10 @@ type ExportReply struct {
 	RequestIdsNext    uint64 `protobuf:"varint,10,opt,name=request_ids_next" json:"request_ids_next,omitempty"`
 	RequestIdsSinceMs int64  `protobuf:"varint,11,opt,name=request_ids_since_ms" json:"request_ids_since_ms,omitempty"`
 
-	// With generated_apart: the generated request IDs, which count includes and records does not.
+	// With request_ids: the generated request IDs, which count includes and records does not.
 	GeneratedIds []byte `protobuf:"bytes,12,opt,name=generated_ids" json:"generated_ids,omitempty"`
 
-	// With generated_apart, on the last page: the marks of the generated IDs that the Set has evicted,
+	// With request_ids, on the last page: the marks of the generated IDs that the Set has evicted,
 	// and the time (Unix ms) of the newest other ID that it has evicted.
 	EvictedMarks []byte `protobuf:"bytes,13,opt,name=evicted_marks" json:"evicted_marks,omitempty"`
 	EvictedMs    int64  `protobuf:"varint,14,opt,name=evicted_ms" json:"evicted_ms,omitempty"`
@@ -465,7 +465,6 @@ type PartStateRequest struct {
 	WaitMs uint32 `protobuf:"varint,4,opt,name=wait_ms" json:"wait_ms,omitempty"`
 
 	// Return only the called store's version and free space, even if it is a follower.
-	// An older store refuses this unless it is the leader.
 	Local bool `protobuf:"varint,5,opt,name=local" json:"local,omitempty"`
 }
 
@@ -524,13 +523,13 @@ type PartStateReply struct {
 	Waiting uint32 `protobuf:"varint,4,opt,name=waiting" json:"waiting,omitempty"`
 	Ended   bool   `protobuf:"varint,5,opt,name=ended" json:"ended,omitempty"`
 
-	// The version of the migration commands that the store supports; 0 from older stores.
+	// The version of the migration commands that the store supports.
 	Version uint32 `protobuf:"varint,6,opt,name=version" json:"version,omitempty"`
 
 	// Free bytes on its disk; 0 if unknown. Set only if move is 0.
 	FreeBytes uint64 `protobuf:"varint,7,opt,name=free_bytes" json:"free_bytes,omitempty"`
 
-	// The ID of the answering store; empty from older stores.
+	// The ID of the answering store.
 	Store string `protobuf:"bytes,8,opt,name=store" json:"store,omitempty"`
 
 	// The Set has no AllocSvr to serve migrated keys. Set only if move is 0.
@@ -541,13 +540,13 @@ type PartStateReply struct {
 	ClusterVersion uint32 `protobuf:"varint,10,opt,name=cluster_version" json:"cluster_version,omitempty"`
 	MaxVersion     uint32 `protobuf:"varint,11,opt,name=max_version" json:"max_version,omitempty"`
 
-	// The Set is closed. Set only if move is 0, and never by older stores.
+	// The Set is closed. Set only if move is 0.
 	Closed bool `protobuf:"varint,12,opt,name=closed" json:"closed,omitempty"`
 
-	// How many of free_bytes bulk work must leave free; 0 from older stores.
+	// How many of free_bytes bulk work must leave free.
 	ReserveBytes uint64 `protobuf:"varint,13,opt,name=reserve_bytes" json:"reserve_bytes,omitempty"`
 
-	// Where the Set's keys without a record start. Set only if move is 0, and never by older stores.
+	// Where the Set's keys without a record start. Set only if move is 0.
 	UnusedKeys *UnusedKeys `protobuf:"bytes,14,opt,name=unused_keys" json:"unused_keys,omitempty"`
 }
 
@@ -655,7 +654,6 @@ func (x *PartStateReply) GetUnusedKeys() *UnusedKeys {
 	return nil
 }
 
-// UnusedKeys is a message of its own so that PartStateReply stays comparable in Go.
 type UnusedKeys struct {
 	// As in ExportReply.
 	Untouched    uint64   `protobuf:"varint,1,opt,name=untouched" json:"untouched,omitempty"`

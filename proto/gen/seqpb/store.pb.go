@@ -140,7 +140,7 @@ type Hello struct {
 	MaxVersion uint32 `protobuf:"varint,18,opt,name=max_version" json:"max_version,omitempty"`
 
 	// If not 0, this is only a claim: the process is still starting, and asks the leader not to expire
-	// the session for up to this long. Releases up to 0.7.0 resume the session instead.
+	// the session for up to this long.
 	ClaimMs uint32 `protobuf:"varint,19,opt,name=claim_ms" json:"claim_ms,omitempty"`
 }
 
@@ -708,7 +708,7 @@ type SpaceSteps struct {
 	Raises  uint64 `protobuf:"varint,6,opt,name=raises" json:"raises,omitempty"`
 	Numbers uint64 `protobuf:"varint,7,opt,name=numbers" json:"numbers,omitempty"`
 
-	// The space's keys stay in memory while they are idle. Releases up to 0.6.0 do not report it.
+	// The space's keys stay in memory while they are idle.
 	Resident bool `protobuf:"varint,8,opt,name=resident" json:"resident,omitempty"`
 
 	// The space is resident, but has lost keys in the last minutes because the arena ran short.
@@ -1093,9 +1093,6 @@ type Directive struct {
 	// For each of revoke: a permit that proves to the next owner that this session owned the section.
 	NextPermit [][]byte `protobuf:"bytes,11,rep,name=next_permit" json:"next_permit,omitempty"`
 
-	// No longer sent.
-	Leaving []*Range `protobuf:"bytes,9,rep,name=leaving" json:"leaving,omitempty"`
-
 	// Why the Set is closed, and how to reopen it; empty: it is open.
 	Closed string `protobuf:"bytes,10,opt,name=closed" json:"closed,omitempty"`
 
@@ -1171,13 +1168,6 @@ func (x *Directive) GetFrozen() []*FrozenRange {
 func (x *Directive) GetNextPermit() [][]byte {
 	if x != nil {
 		return x.NextPermit
-	}
-	return nil
-}
-
-func (x *Directive) GetLeaving() []*Range {
-	if x != nil {
-		return x.Leaving
 	}
 	return nil
 }
@@ -1342,6 +1332,8 @@ func (x *Refusal) GetLeader() string {
 	return ""
 }
 
+// ExecuteRequest asks the leader to commit a batch of an AllocSvr's commands. It travels on the stream of
+// internal/commitstream. The batch and its outcome are in the encoding of storesvr/state.
 type ExecuteRequest struct {
 	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
 	Batch     []byte `protobuf:"bytes,2,opt,name=batch" json:"batch,omitempty"`
@@ -1711,7 +1703,7 @@ type ReadReply struct {
 	Presence []uint32     `protobuf:"varint,4,rep,packed,name=presence" json:"presence,omitempty"`
 	Granted  *GrantedPage `protobuf:"bytes,5,opt,name=granted" json:"granted,omitempty"`
 
-	// Set if gaps lists the keys' gaps, without their causes. Releases up to 0.7.0 never set it.
+	// Set if gaps lists the keys' gaps, without their causes.
 	WithGaps bool   `protobuf:"varint,10,opt,name=with_gaps" json:"with_gaps,omitempty"`
 	Gaps     []*Gap `protobuf:"bytes,11,rep,name=gaps" json:"gaps,omitempty"`
 
@@ -1856,7 +1848,7 @@ type FoundingReply struct {
 	Set       string `protobuf:"bytes,2,opt,name=set" json:"set,omitempty"`
 	Founding  string `protobuf:"bytes,3,opt,name=founding" json:"founding,omitempty"`
 
-	// The answering store. Releases up to 0.3.0 leave these empty.
+	// The answering store.
 	Node     string `protobuf:"bytes,10,opt,name=node" json:"node,omitempty"`
 	RaftAddr string `protobuf:"bytes,11,opt,name=raft_addr" json:"raft_addr,omitempty"`
 
@@ -2001,7 +1993,6 @@ func (x *Member) GetGeneration() string {
 
 type Store interface {
 	Session(stream Store_SessionServer) (err error)
-	Execute(ctx context.Context, req *ExecuteRequest) (res *ExecuteReply, err error)
 	Read(ctx context.Context, req *ReadRequest) (res *ReadReply, err error)
 	ReadGaps(ctx context.Context, req *ReadGapsRequest) (res *ReadGapsReply, err error)
 	Founding(ctx context.Context, req *FoundingRequest) (res *FoundingReply, err error)

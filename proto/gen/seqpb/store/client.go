@@ -16,7 +16,6 @@ import (
 // Client is designed to provide IDL-compatible methods with call-option parameter for kitex framework.
 type Client interface {
 	Session(ctx context.Context, callOptions ...callopt.Option) (stream Store_SessionClient, err error)
-	Execute(ctx context.Context, Req *seqpb.ExecuteRequest, callOptions ...callopt.Option) (r *seqpb.ExecuteReply, err error)
 	Read(ctx context.Context, Req *seqpb.ReadRequest, callOptions ...callopt.Option) (r *seqpb.ReadReply, err error)
 	ReadGaps(ctx context.Context, Req *seqpb.ReadGapsRequest, callOptions ...callopt.Option) (r *seqpb.ReadGapsReply, err error)
 	Founding(ctx context.Context, Req *seqpb.FoundingRequest, callOptions ...callopt.Option) (r *seqpb.FoundingReply, err error)
@@ -67,11 +66,6 @@ type kStoreClient struct {
 func (p *kStoreClient) Session(ctx context.Context, callOptions ...callopt.Option) (stream Store_SessionClient, err error) {
 	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
 	return p.Calls.Session(ctx)
-}
-
-func (p *kStoreClient) Execute(ctx context.Context, Req *seqpb.ExecuteRequest, callOptions ...callopt.Option) (r *seqpb.ExecuteReply, err error) {
-	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
-	return p.Calls.Execute(ctx, Req)
 }
 
 func (p *kStoreClient) Read(ctx context.Context, Req *seqpb.ReadRequest, callOptions ...callopt.Option) (r *seqpb.ReadReply, err error) {

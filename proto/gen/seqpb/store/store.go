@@ -23,13 +23,6 @@ var serviceMethods = map[string]kitex.MethodInfo{
 		false,
 		kitex.WithStreamingMode(kitex.StreamingBidirectional),
 	),
-	"Execute": kitex.NewMethodInfo(
-		executeHandler,
-		newExecuteArgs,
-		newExecuteResult,
-		false,
-		kitex.WithStreamingMode(kitex.StreamingUnary),
-	),
 	"Read": kitex.NewMethodInfo(
 		readHandler,
 		newReadArgs,
@@ -242,117 +235,6 @@ func (p *SessionResult) IsSetSuccess() bool {
 }
 
 func (p *SessionResult) GetResult() interface{} {
-	return p.Success
-}
-
-func executeHandler(ctx context.Context, handler interface{}, arg, result interface{}) error {
-	switch s := arg.(type) {
-	case *streaming.Args:
-		st := s.Stream
-		req := new(seqpb.ExecuteRequest)
-		if err := st.RecvMsg(req); err != nil {
-			return err
-		}
-		resp, err := handler.(seqpb.Store).Execute(ctx, req)
-		if err != nil {
-			return err
-		}
-		return st.SendMsg(resp)
-	case *ExecuteArgs:
-		success, err := handler.(seqpb.Store).Execute(ctx, s.Req)
-		if err != nil {
-			return err
-		}
-		realResult := result.(*ExecuteResult)
-		realResult.Success = success
-		return nil
-	default:
-		return errInvalidMessageType
-	}
-}
-func newExecuteArgs() interface{} {
-	return &ExecuteArgs{}
-}
-
-func newExecuteResult() interface{} {
-	return &ExecuteResult{}
-}
-
-type ExecuteArgs struct {
-	Req *seqpb.ExecuteRequest
-}
-
-func (p *ExecuteArgs) Marshal(out []byte) ([]byte, error) {
-	if !p.IsSetReq() {
-		return out, nil
-	}
-	return proto.Marshal(p.Req)
-}
-
-func (p *ExecuteArgs) Unmarshal(in []byte) error {
-	msg := new(seqpb.ExecuteRequest)
-	if err := proto.Unmarshal(in, msg); err != nil {
-		return err
-	}
-	p.Req = msg
-	return nil
-}
-
-var ExecuteArgs_Req_DEFAULT *seqpb.ExecuteRequest
-
-func (p *ExecuteArgs) GetReq() *seqpb.ExecuteRequest {
-	if !p.IsSetReq() {
-		return ExecuteArgs_Req_DEFAULT
-	}
-	return p.Req
-}
-
-func (p *ExecuteArgs) IsSetReq() bool {
-	return p.Req != nil
-}
-
-func (p *ExecuteArgs) GetFirstArgument() interface{} {
-	return p.Req
-}
-
-type ExecuteResult struct {
-	Success *seqpb.ExecuteReply
-}
-
-var ExecuteResult_Success_DEFAULT *seqpb.ExecuteReply
-
-func (p *ExecuteResult) Marshal(out []byte) ([]byte, error) {
-	if !p.IsSetSuccess() {
-		return out, nil
-	}
-	return proto.Marshal(p.Success)
-}
-
-func (p *ExecuteResult) Unmarshal(in []byte) error {
-	msg := new(seqpb.ExecuteReply)
-	if err := proto.Unmarshal(in, msg); err != nil {
-		return err
-	}
-	p.Success = msg
-	return nil
-}
-
-func (p *ExecuteResult) GetSuccess() *seqpb.ExecuteReply {
-	if !p.IsSetSuccess() {
-		return ExecuteResult_Success_DEFAULT
-	}
-	return p.Success
-}
-
-func (p *ExecuteResult) SetSuccess(x interface{}) {
-	p.Success = x.(*seqpb.ExecuteReply)
-}
-
-func (p *ExecuteResult) IsSetSuccess() bool {
-	return p.Success != nil
-}
-
-func (p *ExecuteResult) GetResult() interface{} {
 	return p.Success
 }
 
@@ -711,16 +593,6 @@ func (p *Calls) Session(ctx context.Context) (Store_SessionClient, error) {
 	}
 	stream := &storeSessionClient{res.Stream}
 	return stream, nil
-}
-
-func (p *Calls) Execute(ctx context.Context, Req *seqpb.ExecuteRequest) (r *seqpb.ExecuteReply, err error) {
-	var _args ExecuteArgs
-	_args.Req = Req
-	var _result ExecuteResult
-	if err = p.c.Call(ctx, "Execute", &_args, &_result); err != nil {
-		return
-	}
-	return _result.GetSuccess(), nil
 }
 
 func (p *Calls) Read(ctx context.Context, Req *seqpb.ReadRequest) (r *seqpb.ReadReply, err error) {
