@@ -41,7 +41,6 @@ func testWithoutCluster(run func(name string, test func(session))) {
 	run("ManyKeys", testManyKeys)
 	run("OrderOfOneKey", testOrderOfOneKey)
 	run("Uids", func(s session) { testUids(s.in("uid")) })
-	run("PaddedUid", testPaddedUid)
 	run("RepeatedKey", testRepeatedKey)
 	run("Refusals", testRefusals)
 	run("IDs", testIDs)
@@ -54,11 +53,13 @@ func TestFakes(t *testing.T) {
 	testWithoutCluster(func(name string, test func(session)) {
 		forEach(t, name, drivers, func(t *testing.T, d *driver) { test(d.open(t, fields{"fake": true})) })
 	})
+	forEach(t, "PaddedUid", drivers, func(t *testing.T, d *driver) { testPaddedUid(d.open(t, fields{"fake": true})) })
 }
 
 func TestCalls(t *testing.T) {
 	c, drivers := startCluster(t, currentBinaries(t), 3), startDrivers(t)
 	testCalls(t, c, drivers)
+	forEach(t, "PaddedUid", drivers, func(t *testing.T, d *driver) { testPaddedUid(d.open(t, c.options())) })
 	forEach(t, "LargeWatch", drivers, func(t *testing.T, d *driver) {
 		s := d.open(t, c.options())
 		keys, tooLong := s.manyKeys(), strings.Repeat("x", 200)
@@ -211,6 +212,7 @@ func testRepeatedKey(s session) {
 	s.want("alloc_many", fields{"keys": []string{a, b, a}}, `[{"ok":{"first":"2"}},{"ok":{"first":"2"}},{"ok":{"first":"3"}}]`)
 }
 
+// testPaddedUid is no part of testCalls, because servers of the previous release accept such a uid.
 func testPaddedUid(s session) {
 	s.refused(s.in("uid").call("current", fields{"key": "042"}), "invalid_argument", "leading zeros")
 }
