@@ -119,7 +119,6 @@ func (c *Cold) pollExact(a *Ask, it *item) {
 	}
 }
 
-
 // findOwner handles an item that needs another Set, or its key's owner. The item fails with a
 // redirect, or waits until the owner is known.
 func (s *Issuer) findOwner(a *Ask, it *item) {

@@ -30,7 +30,6 @@ type waiters struct {
 	wakeAt time.Time
 }
 
-
 func (w *waiters) poke() { notify.Ring(w.wake) }
 
 // add registers a waiting request. It wakes the goroutine only if that could otherwise sleep too

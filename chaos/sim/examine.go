@@ -120,8 +120,7 @@ func (c *Cluster) replicaOf(id string, node *storesvr.Node) *replica {
 		if err := state.Check(st); err != nil {
 			c.monitor.violation("store %s: %v", id, err)
 		}
-		// Before cluster version 5, the first request ID starts at the age of a minute.
-		age, oldest := time.Duration(st.Requests.AgeMS)*time.Millisecond, time.Minute+time.Since(c.begun)*11/10
+		age, oldest := time.Duration(st.Requests.AgeMS)*time.Millisecond, time.Since(c.begun)*11/10
 		if age > oldest {
 			c.monitor.violation("store %s: request IDs expire early: they have aged by %v in %v", id, age, time.Since(c.begun))
 		}
