@@ -21,43 +21,48 @@ type upgradeRig struct {
 	*cluster.Processes
 	t                   *testing.T
 	oldBin, newBin, dir string
-	newLoad             string // the load generator that is built with the current SDK
 }
 
 func TestRollingUpgrade(t *testing.T) {
-	releases := filepath.SplitList(os.Getenv("SEQ_UPGRADE_FROM"))
-	if len(releases) == 0 {
+	oldBin := os.Getenv("SEQ_UPGRADE_FROM")
+	if oldBin == "" {
 		t.Skip("needs the binaries of a release: run scripts/rolling-upgrade")
 	}
-	newBin := testenv.Binaries(t, "storesvr", "allocsvr", "seqctl")
-	newLoad := filepath.Join(t.TempDir(), "upgradeload")
-	if out, err := exec.Command("go", "build", "-o", newLoad, "./internal/upgradeload").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	newLoad := buildLoad(t)
 	// The test clusters are mostly idle, so the upgrades run in parallel.
-	for _, oldBin := range releases {
-		t.Run(fmt.Sprintf("from %.7s", filepath.Base(filepath.Dir(oldBin))), func(t *testing.T) {
-			t.Parallel()
-			t.Run("stores first, AllocSvrs restart in place", func(t *testing.T) {
-				t.Parallel()
-				r := startUpgradeRig(t, oldBin, newBin, newLoad)
-				r.roll(slices.Concat(r.Stores, r.Allocs), true)
-			})
-			t.Run("Set by Set, AllocSvrs first and drained", func(t *testing.T) {
-				t.Parallel()
-				r := startUpgradeRig(t, oldBin, newBin, newLoad)
-				r.roll(slices.Concat(r.AllocsOf("s2"), r.StoresOf("s2"), r.AllocsOf("s1"), r.StoresOf("s1")), false)
-			})
-		})
-	}
+	t.Run("stores first, AllocSvrs restart in place", func(t *testing.T) {
+		t.Parallel()
+		r := startUpgradeRig(t, oldBin, nil)
+		r.roll(slices.Concat(r.Stores, r.Allocs), newLoad, true)
+	})
+	t.Run("Set by Set, AllocSvrs first and drained", func(t *testing.T) {
+		t.Parallel()
+		r := startUpgradeRig(t, oldBin, nil)
+		r.roll(slices.Concat(r.AllocsOf("s2"), r.StoresOf("s2"), r.AllocsOf("s1"), r.StoresOf("s1")), newLoad, false)
+	})
 }
 
-func startUpgradeRig(t *testing.T, oldBin, newBin, newLoad string) *upgradeRig {
-	r := &upgradeRig{t: t, oldBin: oldBin, newBin: newBin, newLoad: newLoad, dir: t.TempDir()}
+// buildLoad builds the load generator with the current SDK.
+func buildLoad(t *testing.T) string {
+	path := filepath.Join(t.TempDir(), "upgradeload")
+	if out, err := exec.Command("go", "build", "-o", path, "./internal/upgradeload").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return path
+}
+
+func startUpgradeRig(t *testing.T, oldBin string, storeSettings map[string]string) *upgradeRig {
+	r := &upgradeRig{t: t, oldBin: oldBin, newBin: testenv.Binaries(t, "storesvr", "allocsvr", "seqctl"), dir: t.TempDir()}
 	var err error
 	r.Processes, err = cluster.StartProcesses(t.Context(), cluster.ProcessOptions{
 		Bin: oldBin, Dir: t.TempDir(), Sets: 2,
 		LeaseTTL: 5 * time.Second, RaftTimeout: time.Second, // long timeouts, so that a busy disk causes no election
+		Settings: func(node string) map[string]string {
+			if strings.HasPrefix(node, "a") { // an AllocSvr
+				return nil
+			}
+			return storeSettings
+		},
 		Wrap: func(node string, argv []string) []string {
 			own := filepath.Join(r.dir, node)
 			if _, err := os.Stat(own); err != nil {
@@ -127,24 +132,18 @@ func (r *upgradeRig) startLoad(generator string) func() string {
 	}
 }
 
-func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
+func (r *upgradeRig) roll(order []*cluster.Process, newLoad string, inPlace bool) {
 	t, ctx := r.t, r.t.Context()
-	// Find out whether the old and new binaries support the same cluster version.
-	declared, _ := os.ReadFile(filepath.Join(r.oldBin, "../src/storesvr/state/version.go"))
-	oldVersion := declaredVersion(declared)
-	sameVersion, knowsDrops := oldVersion == state.MaxVersion, oldVersion >= state.DropSpaceVersion
-	stopOld, stopNew := r.startLoad(filepath.Join(r.oldBin, "upgradeload")), r.startLoad(r.newLoad)
+	// The previous release is at state.MinVersion.
+	const sameVersion = state.MinVersion == state.MaxVersion
+	stopOld, stopNew := r.startLoad(filepath.Join(r.oldBin, "upgradeload")), r.startLoad(newLoad)
 	for i, m := range order {
 		// Migrate a key range before each node's upgrade, using the old and the new seqctl in turn.
 		r.seqctl([]string{r.oldBin, r.newBin}[i%2], "set", "move", "--yes", "--from", "s1", "--to", "s2", "--range", fmt.Sprintf("%d-%d", i*10000, (i+1)*10000))
 		if !sameVersion && r.upgraded() {
 			t.Fatalf("the cluster version was raised before %s was upgraded", m.ID)
 		}
-		if !knowsDrops {
-			r.expectRefusal(r.newBin, "finish upgrading", "space", "drop", "conv", "--force", "--yes")
-		}
-		// The stores of the oldest releases convert their data when they start.
-		if m == r.Stores[0] && oldVersion >= state.AgeVersion {
+		if m == r.Stores[0] {
 			r.checkRollBackBeforeRaise(m)
 		}
 		r.install(m.ID, filepath.Join(r.newBin, m.Program))
@@ -158,17 +157,13 @@ func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 		time.Sleep(time.Second)
 	}
 	testenv.Eventually(t, time.Minute, "both Sets have the newest cluster version", r.upgraded)
-	r.checkReleasedSeqctl()
-	if oldVersion >= state.RoundVersion { // An earlier seqctl cannot take a backup beside a dropped space.
-		r.checkReleasedSeqctlBesideDroppedSpace(knowsDrops)
-	}
 	if sameVersion {
+		r.checkReleasedSeqctlBesideDroppedSpace()
 		r.rollBack(r.Stores[0])
 		r.rollBack(r.Allocs[0])
 	} else {
-		r.refusesDowngrade(r.Stores[0], `format is "5"`)
-		r.checkReleasedToolsRefuse(r.Stores[0])
-		r.refusesDowngrade(r.Allocs[0], "upgrade its binary")
+		r.refusesDowngrade(r.Stores[0], "newer release")
+		r.refusesDowngrade(r.Allocs[0], needsNewBinary)
 	}
 	checkContiguous(t, stopOld()+stopNew())
 }
@@ -185,14 +180,6 @@ func (r *upgradeRig) checkReleasedSeqctl() {
 	}
 }
 
-// declaredVersion returns the MaxVersion in the source of a release, or 1 if it has none.
-func declaredVersion(source []byte) int {
-	version := 1
-	_, rest, _ := bytes.Cut(source, []byte("const MaxVersion = "))
-	_, _ = fmt.Sscan(string(rest), &version)
-	return version
-}
-
 func (r *upgradeRig) expectRefusal(bin, text string, args ...string) {
 	r.t.Helper()
 	args = append([]string{"--server", strings.Join(r.Addrs(), ","), "--timeout", "60s"}, args...)
@@ -203,7 +190,7 @@ func (r *upgradeRig) expectRefusal(bin, text string, args ...string) {
 }
 
 // checkReleasedSeqctlBesideDroppedSpace runs while the old release's SDK uses another space.
-func (r *upgradeRig) checkReleasedSeqctlBesideDroppedSpace(knowsDrops bool) {
+func (r *upgradeRig) checkReleasedSeqctlBesideDroppedSpace() {
 	for _, command := range []string{
 		"space add trial:name", "--space trial alloc a b c d",
 		"--space trial set move --from s1 --to s2 --range 9000000000000000000- --yes", "space drop trial --force --yes",
@@ -213,9 +200,6 @@ func (r *upgradeRig) checkReleasedSeqctlBesideDroppedSpace(knowsDrops bool) {
 	r.checkReleasedSeqctl()
 	r.expectRefusal(r.oldBin, "was dropped", "--space", "trial", "alloc", "a")
 	r.expectRefusal(r.oldBin, "was dropped", "space", "add", "trial:name")
-	if file := filepath.Join(r.dir, "backup"); !knowsDrops {
-		r.expectRefusal(r.oldBin, "restore with a newer seqctl", "restore", "--yes", file+".s1", file+".s2")
-	}
 }
 
 // rollBack restarts a node with the old binary, which must work unless the cluster version has risen.

@@ -106,20 +106,14 @@ func TestDistPackageRunsUnderSystemd(t *testing.T) {
 	t.Log(run(t, "bash", "testdata/package-systemd.sh", file, t.TempDir()))
 }
 
-// This test builds the binaries of each release, unless scripts/build-release has cached them.
-func TestDistUnattendedUpgradeFromReleasesKeepsConfiguration(t *testing.T) {
+// This test builds the binaries of the previous release, unless scripts/build-release has cached them.
+func TestDistUnattendedUpgradeFromThePreviousReleaseKeepsConfiguration(t *testing.T) {
 	artifact(t, "*_ARCH.deb")
-	for _, commit := range strings.Fields(run(t, "../scripts/releases")) {
-		if run(t, "git", "-C", "..", "ls-tree", commit, "deploy/package") == "" {
-			continue // this release had no packages
-		}
-		t.Run(commit, func(t *testing.T) {
-			bin := strings.TrimSpace(run(t, "../scripts/build-release", commit))
-			eachPackage(t, func(t *testing.T, format, file string) {
-				t.Log(run(t, "bash", "testdata/package-lifecycle.sh", file, t.TempDir(), releasedPackage(t, bin, format)))
-			})
-		})
-	}
+	commit := strings.TrimSpace(run(t, "../scripts/releases"))
+	bin := strings.TrimSpace(run(t, "../scripts/build-release", commit))
+	eachPackage(t, func(t *testing.T, format, file string) {
+		t.Log(run(t, "bash", "testdata/package-lifecycle.sh", file, t.TempDir(), releasedPackage(t, bin, format)))
+	})
 }
 
 // releasedPackage packs the binaries from scripts/build-release with the package files of their

@@ -231,6 +231,7 @@ func TestRestartPreservesState(t *testing.T) {
 			for i := range uint64(20) {
 				w.extend(i*10, i*10+20, 100)
 			}
+			n.flushGrowth(t.Context()) // Otherwise the stop would commit this.
 			before, applied, err := stateOf(n)
 			if err != nil {
 				t.Fatal(err)
