@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,6 +28,8 @@ type multiSet struct {
 	// Sets that are partitioned from the other Sets
 	down      map[string]bool
 	partState func(*seqpb.PartStateReply) error
+	// oldDirectory makes the first Set report a cluster version below state.MinVersion to the others.
+	oldDirectory atomic.Bool
 	// needsOwners enables the check that a migration's target Set has an AllocSvr. Most tests leave
 	// it off.
 	needsOwners bool
@@ -142,7 +145,11 @@ func callSet[R any](r setConn, call func(*moves.Service) (*R, error)) (*R, error
 
 func (setConn) Close() error { return nil }
 func (r setConn) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, error) {
-	return callSet(r, func(m *moves.Service) (*seqpb.DirectoryReply, error) { return m.Directory(ctx, q) })
+	rep, err := callSet(r, func(m *moves.Service) (*seqpb.DirectoryReply, error) { return m.Directory(ctx, q) })
+	if rep != nil && r.w.oldDirectory.Load() {
+		rep.ClusterVersion = state.MinVersion - 1
+	}
+	return rep, err
 }
 func (r setConn) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*seqpb.SetCommandReply, error) {
 	return callSet(r, func(m *moves.Service) (*seqpb.SetCommandReply, error) { return m.Command(ctx, q) })

@@ -1,6 +1,7 @@
 package storesvr
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -47,6 +49,27 @@ func TestNewSetsBeginAtTheLowestVersionThatServes(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestLeaderRaisesAnOlderSetBeforeItServes(t *testing.T) {
+	g := newRealGroup(t, 1, nil)
+	g.leader()
+	g.stop("n1")
+	id, _, err := disk.LoadIdentity(g.dirs["n1"])
+	testenv.Must(t, err)
+	d, err := disk.OpenDir(g.dirs["n1"], id, disk.Options{})
+	testenv.Must(t, err)
+	applied, meta, err := d.State.Load()
+	testenv.Must(t, err)
+	meta.Version = state.MinVersion - 1
+	d.State.Commit(applied, meta)
+	testenv.Must(t, errors.Join(d.State.Flush(t.Context(), applied, meta), d.Close()))
+
+	// No AllocSvr is connected, so nothing else raises the version.
+	g.mustStart("n1")
+	if got := g.leader().group.ClusterVersion(); got != state.MinVersion {
+		t.Errorf("the Set serves at cluster version %d", got)
+	}
 }
 
 // The nodes only claim the next version. This binary could not apply it, so one of them always holds it back.
@@ -154,6 +177,23 @@ func TestSetOfAnOlderReleaseTakesNoPartInMigrationsAndDrops(t *testing.T) {
 		if text := drop(); strings.Contains(text, "cluster version") {
 			t.Errorf("a drop after the upgrade: %q", text)
 		}
+	})
+}
+
+func TestNoSetIsBootstrappedForAClusterOfAnOlderRelease(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 1}, nil, func(t *testing.T, w *multiSet) {
+		w.oldDirectory.Store(true)
+		g := emptyGroup(t, 1, func(c *Config) { w.configure("s2", c) })
+		w.mu.Lock()
+		w.of["s2"] = g
+		w.mu.Unlock()
+		g.startAll()
+		defer g.stop()
+		if time.Sleep(time.Minute); g.nodes[nodeID(0)].bootstrapped() {
+			t.Fatal("the Set was bootstrapped")
+		}
+		w.oldDirectory.Store(false)
+		g.leader()
 	})
 }
 

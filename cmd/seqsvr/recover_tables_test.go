@@ -84,6 +84,23 @@ func TestRecoveryContinuesFromTheGreaterOfFileAndBackup(t *testing.T) {
 	}
 }
 
+func TestRecoveryRaisesTheDataOfAnOlderReleaseAndTakesAFile(t *testing.T) {
+	m := newMachine(t, cluster.MemoryDir(t))
+	m.advance(0, 60, 100)
+	m.run(func(st *state.State, _ *disk.Store) { st.Version = 2 })
+	backup := []string{m.backUp(false)}
+	m.lose(m.data)
+	m.useTable("0,62\n")
+	if out, err := m.recover(tableMargin, backup, nil); err != nil || m.holds[m.data] != (counters{62}) {
+		t.Fatalf("the counters are %v: %v\n%s", m.holds[m.data], err, out)
+	}
+	m.run(func(st *state.State, _ *disk.Store) {
+		if st.ClusterVersion() != state.MinVersion || len(st.Recovery.Restores) != 1 {
+			t.Errorf("cluster version %d, with the restores %v", st.ClusterVersion(), st.Recovery.Restores)
+		}
+	})
+}
+
 func TestRecoveryRefusesALikelyWrongFileAndChangesNothing(t *testing.T) {
 	const good = "0,60\n1,7\n"
 	for name, c := range map[string]struct {

@@ -25,8 +25,7 @@ type User struct {
 	Name string
 	Role Role
 	// Space and Prefix restrict the user to the keys of some spaces, and to names that begin with the
-	// prefix. An empty value means no restriction. Commas separate the spaces, so a node of 0.6.0
-	// takes a list for an unknown space, and refuses every key.
+	// prefix. An empty value means no restriction. Commas separate the spaces.
 	Space, Prefix string
 	// Rate limits the user's calls and allocated numbers per second on each node. Zero means
 	// unlimited.

@@ -44,7 +44,7 @@ func (n *Node) Turn(work Work, beforeWait func() context.Context) (_ Room, err e
 	return Room{}, nil
 }
 
-// AwaitPoll paces polls for routes while allocations are congested. Older SDKs poll whenever a reply is
+// AwaitPoll paces polls for routes while allocations are congested. A client may poll whenever a reply is
 // late, and would take the CPU that this reply needs. A refusal would only send them to the next node.
 func (n *Node) AwaitPoll(ctx context.Context, work Work) error {
 	if !n.Congested(Allocation) {

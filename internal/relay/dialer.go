@@ -229,7 +229,7 @@ func (d *Dialer) ask(ctx context.Context, server string, q Request, connect conn
 }
 
 // behindProxy reports whether the servers are on another machine, or behind a proxy or port
-// mapping. It returns false if no server answers, which is the case for older releases.
+// mapping. It returns false if no server answers.
 func (d *Dialer) behindProxy() bool {
 	proxied, _ := d.probe()
 	return proxied
@@ -264,7 +264,7 @@ func (d *Dialer) probe() (proxied, known bool) {
 
 // mayBeSecureTunnel reports whether the servers may be the near end of a tunnel such as SSH's. A direct
 // connection would then lack that tunnel's encryption. If no server answers, only a token is worth the caution,
-// because older releases never answer, and cannot relay either.
+// because a server that does not answer cannot relay either.
 func (d *Dialer) mayBeSecureTunnel() bool {
 	if d.Secure != nil {
 		return false

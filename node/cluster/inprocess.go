@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
@@ -365,7 +364,7 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 		return err
 	}
 	for {
-		err := errors.Join(c.allReady(), c.checkVersions())
+		err := c.allReady()
 		if err == nil {
 			if c.faults != nil {
 				c.faults.allow()
@@ -379,24 +378,6 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 }
 
 const readyPoll = 5 * time.Millisecond
-
-// checkVersions returns an error until every Set has upgraded to the latest cluster version. The
-// check is skipped for a single Set, which upgrades before it serves, and while a stopped node
-// blocks the upgrade.
-func (c *Cluster) checkVersions() (err error) {
-	if c.opts.Sets <= 1 || slices.ContainsFunc(c.stores, func(m *member[*node.Store]) bool { return !m.running }) {
-		return nil
-	}
-	for _, m := range c.allocs {
-		if !m.running {
-			return nil
-		}
-		if version := m.node.ClusterVersion(); version < state.MaxVersion {
-			err = fmt.Errorf("allocsvr %s is still at cluster version %d", m.id, version)
-		}
-	}
-	return err
-}
 
 func (c *Cluster) allReady() error {
 	for _, m := range c.allocs {

@@ -48,7 +48,7 @@ type DiskState struct {
 func newDisk() *Disk {
 	return &Disk{since: time.Now(), Seconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name:    "seqsvr_store_log_sync_seconds",
-		Help:    "Durable writes to the Raft log, each of which has one sync, or two below cluster version 10. An idle store makes one every 5 s.",
+		Help:    "Durable writes to the Raft log, each of which normally has one sync. An idle store makes one every 5 s.",
 		Buckets: []float64{0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5},
 	})}
 }

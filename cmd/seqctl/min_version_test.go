@@ -1,0 +1,22 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+func TestClusterOfAnOlderReleaseGetsNoSpaceChange(t *testing.T) {
+	old := healthy()
+	old.Sets[0].ClusterVersion = state.MinVersion - 1
+	s := scripted(t, replies{"Status": {old}})
+	for _, command := range []string{"space add trial:name", "space drop conv --force --yes"} {
+		expectRun(t, s.addr, "", command, 1, "stop the whole cluster, and upgrade all nodes")
+	}
+	for _, q := range s.asked() {
+		if _, onlyReads := q.(*seqpb.StatusRequest); !onlyReads {
+			t.Errorf("seqctl sent %T", q)
+		}
+	}
+}
