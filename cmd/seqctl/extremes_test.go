@@ -81,9 +81,8 @@ var validCalls = map[string][]validCall{
 	"reopening": {{call: reopenSet, before: closeSet}},
 	"spaces": {
 		{call: `SpaceAdd {"space": {"name": "s$N", "kind": "uid", "max_uid": 1000}}`},
-		{call: `SpaceAdd {"space": {"name": "conv", "exact": true}, "change": true}`},
-		{call: `SpaceAdd {"space": {"name": "conv", "max_jump": $N}, "change": true, "change_max_jump": true}`},
-		{call: `SpaceAdd {"space": {"name": "conv", "workers_to": 512}, "change": true, "change_workers": true}`},
+		{call: `SpaceSet {"space": {"name": "conv", "exact": true}, "setting": "exact"}`},
+		{call: `SpaceSet {"space": {"name": "conv", "workers_to": 512}, "setting": "workers"}`},
 		{call: `SpaceSet {"space": {"name": "conv", "max_jump": $N}, "setting": "max_jump"}`},
 	},
 	"sets": {
