@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	ctl "github.com/seqsvr/seqsvr/cmd/seqctl/recovery"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/fixtures"
@@ -167,8 +166,8 @@ func (h *dropHistory) expectDropped(command string, a *attempt, spaces []terms.S
 // checkAgreement runs the three commands. Unless complete is set, the restore stops at its confirmation.
 func (h *dropHistory) checkAgreement(server string, complete bool) {
 	margin := fmt.Sprint("--margin=", folderMargin)
-	verified := h.follow("verify", h.seqctl(ctl.VerifyCommand, server, margin))
-	restore := h.seqctl(ctl.RestoreCommand, server, margin, fmt.Sprint("--yes=", complete))
+	verified := h.follow("verify", h.seqctl("verify", server, margin))
+	restore := h.seqctl("restore", server, margin, fmt.Sprint("--yes=", complete))
 	restored := h.follow("restore", func(a *attempt) (string, error) {
 		out, err := restore(a)
 		if !complete && strings.Contains(fmt.Sprint(err), "--yes") {
@@ -223,10 +222,10 @@ func TestVerifyRestoreAndRecoverAcceptTheBackupsOfEarlierReleases(t *testing.T) 
 				testenv.Must(t, os.Rename(filepath.Join(dir, file), filepath.Join(h.dir, file)))
 			}
 			margin, folder := fmt.Sprint("--margin=", folderMargin), &attempt{source: h.dir}
-			plan, err := h.seqctl(ctl.VerifyCommand, "127.0.0.1:1", margin)(folder)
+			plan, err := h.seqctl("verify", "127.0.0.1:1", margin)(folder)
 			testenv.Must(t, err)
 			clusterName := regexp.MustCompile(`plan for cluster (\S+)`).FindStringSubmatch(plan)[1]
-			_, err = h.seqctl(ctl.RestoreCommand, startAwaitingRestore(t, clusterName), margin, "--yes")(folder)
+			_, err = h.seqctl("restore", startAwaitingRestore(t, clusterName), margin, "--yes")(folder)
 			testenv.Must(t, err)
 			data := filepath.Join(cluster.MemoryDir(t), "data")
 			m := &machine{t: t, cluster: clusterName, data: data, holds: map[string]counters{}}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -13,12 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	ctl "github.com/seqsvr/seqsvr/cmd/seqctl/recovery"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
@@ -29,6 +26,11 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
+
+func TestMain(m *testing.M) {
+	defer testenv.RemoveBinaries()
+	m.Run()
+}
 
 const folderMargin = 1000
 
@@ -80,21 +82,20 @@ func (h *history) hasLostSpace(s *saved) bool {
 	return false
 }
 
-func (h *history) seqctl(command func(*app.App) *cobra.Command, server string, flags ...string) func(*attempt) (string, error) {
+func (h *history) seqctl(command, server string, flags ...string) func(*attempt) (string, error) {
 	return func(try *attempt) (string, error) {
-		var out strings.Builder
-		a := app.New(&out, &out)
-		a.Server, a.Space, a.Format, a.Relay, a.Timeout = server, "uid", "table", "never", time.Minute
-		testenv.Must(h, a.Check())
-		a.Token = h.token
-		c, args := command(a), append([]string{try.source}, flags...)
+		args := append([]string{command, try.source, "--server", server, "--output=table", "--relay=never", "--timeout=1m"}, flags...)
 		for _, name := range try.exclude {
 			args = append(args, "--exclude", name)
 		}
-		c.SilenceErrors, c.SilenceUsage = true, true
-		c.SetArgs(args)
-		err := c.ExecuteContext(access.WithToken(h.Context(), h.token))
-		return out.String(), err
+		c := exec.CommandContext(h.Context(), testenv.Binary(h, "seqctl"), args...)
+		c.Env = []string{"SEQ_TOKEN=" + h.token}
+		out, err := c.CombinedOutput()
+		if err == nil {
+			return string(out), nil
+		}
+		plan, refusal, _ := strings.Cut(string(out), "error: ")
+		return plan, fmt.Errorf("%s(%w)", strings.ReplaceAll(refusal, "\nerror: ", "\n"), err)
 	}
 }
 
@@ -141,7 +142,7 @@ func (h *history) checkVerifyAndRestore() {
 	defer c.Kill()
 	margin := fmt.Sprint("--margin=", folderMargin)
 	server, source, flags := c.Endpoints().RPC, h.source(""), []string{"--yes", margin, fmt.Sprint("--close=", !closed)}
-	verify, restore := h.seqctl(ctl.VerifyCommand, server, margin), h.seqctl(ctl.RestoreCommand, server, flags...)
+	verify, restore := h.seqctl("verify", server, margin), h.seqctl("restore", server, flags...)
 	verified := h.followAdvice(source, func(a *attempt) (string, error) {
 		out, err := verify(a)
 		if strings.HasPrefix(fmt.Sprint(err), "cluster staging cannot") { // Those of the wanted cluster come first.
@@ -182,7 +183,7 @@ func (h *history) checkVerifyAndRestore() {
 		})
 	}
 	next := &attempt{source: filepath.Join(h.TempDir(), "next")}
-	_, err = h.seqctl(ctl.BackupCommand, server)(next)
+	_, err = h.seqctl("backup", server)(next)
 	testenv.Must(h, err)
 	result, err := copies.ReadNamed(h.Context(), next.source, io.Discard)
 	testenv.Must(h, err)

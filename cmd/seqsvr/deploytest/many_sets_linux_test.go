@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -82,7 +81,7 @@ func (n *network) expectAnswersOrBlame(frozen int) {
 			took := time.Since(began).Round(100 * time.Millisecond)
 			<-slots
 			n.Logf("s%d frozen: %s: %v after %v", frozen, command, err, took)
-			answered := err == nil && took <= app.DefaultTimeout
+			answered := err == nil && took <= 5*time.Second // the default of --timeout
 			if passedCheck := err == nil && command == "status --check"; passedCheck || (!answered && !named.MatchString(out)) {
 				results <- fmt.Sprintf("%s: %v after %v:\n%s", command, err, took, out)
 				return
