@@ -73,6 +73,17 @@ func (m *Metrics) TrackConnections(p Protocol, open func() int) {
 	}
 }
 
+// RejectRPC is Reject for an endpoint of gRPC.
+func (m *Metrics) RejectRPC(endpoint string, login *access.Login, code seqpb.Code) {
+	m.Reject(GRPC, OperationOf(access.RPC, endpoint), login, code)
+}
+
+// TrackRPCConnections sets the sources of the gauges of the client port's two protocols.
+func (m *Metrics) TrackRPCConnections(frames, grpc func() int) {
+	m.TrackConnections(Frames, frames)
+	m.TrackConnections(GRPC, grpc)
+}
+
 // tally holds the outcomes of requests that are timed together.
 type tally struct {
 	began    time.Duration // start time, relative to Metrics.epoch

@@ -24,10 +24,10 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/commitstream"
-	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	seqstatus "github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/tcp"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // Options configures a server. The zero value selects the defaults.
@@ -54,11 +54,17 @@ type Options struct {
 	// another cluster. If it is nil, the check is skipped.
 	Identity frames.Identity
 	// Metrics receives the connection counts and the calls that Guard refuses; nil for none.
-	Metrics *dispatch.Metrics
+	Metrics Metrics
 	// Ready returns an error while the node is not serving, for grpc.health.v1. If it is nil, the
 	// node always reports that it is serving.
 	Ready  func() error
 	Logger *zap.Logger
+}
+
+// Metrics counts what never reaches a service.
+type Metrics interface {
+	TrackRPCConnections(frames, grpc func() int)
+	RejectRPC(endpoint string, login *access.Login, code seqpb.Code)
 }
 
 // Server serves until Stop.
@@ -111,8 +117,11 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 		exit:  make(chan error, 1), ran: make(chan struct{}),
 	}
 	s.trans.admin, s.trans.relay = o.Admin, o.Relay
-	o.Metrics.TrackConnections(dispatch.Frames, func() int { return int(s.trans.framesConns.Load()) })
-	o.Metrics.TrackConnections(dispatch.GRPC, func() int { return int(s.trans.grpcConns.Load()) })
+	if o.Metrics != nil {
+		o.Metrics.TrackRPCConnections(
+			func() int { return int(s.trans.framesConns.Load()) },
+			func() int { return int(s.trans.grpcConns.Load()) })
+	}
 	s.streams, s.stopStreams = context.WithCancelCause(context.Background())
 	lim := &limits{maxMessage: o.MaxMessageBytes}
 	if svc.Seq != nil {
@@ -205,7 +214,7 @@ func (s *Server) beginCall() bool {
 
 // middleware authorizes each call, applies the receive limits, ends streams when the server stops,
 // and converts errors to gRPC statuses.
-func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.Metrics) endpoint.Middleware {
+func (s *Server) middleware(lim *limits, guard *access.Guard, metrics Metrics) endpoint.Middleware {
 	return func(next endpoint.Endpoint) endpoint.Endpoint {
 		return func(ctx context.Context, req, resp any) error {
 			if !s.beginCall() {
@@ -235,7 +244,9 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.
 			// error.
 			if err = cmp.Or(s.checkCluster(ctx, ri.Invocation().ServiceName(), args.Stream), err); err != nil {
 				markRejected(ctx)
-				metrics.Reject(dispatch.GRPC, dispatch.OperationOf(access.RPC, endpointOf(ri)), access.LoginOf(ctx), seqstatus.CodeOf(err))
+				if metrics != nil {
+					metrics.RejectRPC(endpointOf(ri), access.LoginOf(ctx), seqstatus.CodeOf(err))
+				}
 				return encodeStatus(err).Err()
 			}
 			markAuthorized(ctx)
