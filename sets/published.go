@@ -13,8 +13,6 @@ const (
 	SetsMax = 256
 	// StoresMax is the maximum number of StoreSvr addresses per Set.
 	StoresMax = 16
-	// NameBytesMax is the maximum length of a Set's name.
-	NameBytesMax = 64
 	// AddressBytesMax is the maximum length of a StoreSvr's address.
 	AddressBytesMax = 256
 	// EntriesMax is the maximum number of entries in a map.

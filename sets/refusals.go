@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -73,11 +72,8 @@ func refuseEnded(m *Move) error {
 func checkName(name string) error { return checkNameOf("set", name) }
 
 func checkNameOf(what, name string) error {
-	bad := func(r rune) bool {
-		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-')
-	}
-	if name == "" || len(name) > NameBytesMax || strings.ContainsFunc(name, bad) {
-		return refuse("%s name %q: want 1 to %d of the characters a-z A-Z 0-9 . _ -", what, name, NameBytesMax)
+	if !terms.IsLabel(name) {
+		return refuse("%s name %q: want 1 to %d of the characters a-z A-Z 0-9 . _ -", what, name, terms.LabelBytesMax)
 	}
 	return nil
 }

@@ -9,13 +9,10 @@ import (
 // textBytesMax is the maximum length of a space's name in a stored or received list of spaces.
 const textBytesMax = 1 << 10
 
-// SpacesMax is the maximum number of spaces in a cluster.
-const SpacesMax = 1 << 10
-
 // CheckSpaces validates the number, names, kinds and IDs of a cluster's spaces.
 func CheckSpaces(spaces []terms.Space) error {
-	if len(spaces) == 0 || len(spaces) > SpacesMax {
-		return refuse("set map: %d spaces: there must be 1 to %d", len(spaces), SpacesMax)
+	if len(spaces) == 0 || len(spaces) > terms.SpacesMax {
+		return refuse("set map: %d spaces: there must be 1 to %d", len(spaces), terms.SpacesMax)
 	}
 	names, ids := make(map[string]bool, len(spaces)), make(map[terms.SpaceID]bool, len(spaces))
 	for _, s := range spaces {

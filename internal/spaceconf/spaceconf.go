@@ -14,14 +14,11 @@ import (
 // Help describes the setting in the help of every command that has it.
 const Help = "spaces to create at bootstrap, each NAME:uid[:MAX_UID] or NAME:name, followed by :exact for an exact space"
 
-// These are the directory's limits. A bootstrap that exceeded them would never finish.
-const spacesMax, nameBytesMax = 1 << 10, 64
-
 // Parse parses the setting. The order determines the space IDs, so it must not change after
 // bootstrap.
 func Parse(texts []string) ([]terms.Space, error) {
-	if len(texts) == 0 || len(texts) > spacesMax {
-		return nil, fmt.Errorf("%d spaces: at least one is needed, and at most %d are allowed", len(texts), spacesMax)
+	if len(texts) == 0 || len(texts) > terms.SpacesMax {
+		return nil, fmt.Errorf("%d spaces: at least one is needed, and at most %d are allowed", len(texts), terms.SpacesMax)
 	}
 	var spaces []terms.Space
 	for i, text := range texts {
@@ -29,8 +26,8 @@ func Parse(texts []string) ([]terms.Space, error) {
 		if err != nil {
 			return nil, err
 		}
-		if s.Name == "" || len(s.Name) > nameBytesMax || strings.ContainsFunc(s.Name, invalidInName) {
-			return nil, fmt.Errorf("%q: the name: want 1 to %d letters, digits, '-', '_' and '.'", text, nameBytesMax)
+		if !terms.IsLabel(s.Name) {
+			return nil, fmt.Errorf("%q: the name: want 1 to %d letters, digits, '-', '_' and '.'", text, terms.LabelBytesMax)
 		}
 		if _, twice := named(spaces, s.Name); twice {
 			return nil, fmt.Errorf("%q: a space %q is listed before it: each name once", text, s.Name)
@@ -39,10 +36,6 @@ func Parse(texts []string) ([]terms.Space, error) {
 		spaces = append(spaces, s)
 	}
 	return spaces, nil
-}
-
-func invalidInName(r rune) bool {
-	return !strings.ContainsRune("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.", r)
 }
 
 func named(spaces []terms.Space, name string) (terms.Space, bool) {

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/sets"
 )
 
 func TestSettingRoundTrips(t *testing.T) {
@@ -57,11 +56,5 @@ func TestOnlyExactDeclarationsCanBeUnmet(t *testing.T) {
 		if got := Unmet(c.declared, c.cluster); got != c.want {
 			t.Errorf("%q, want %q", got, c.want)
 		}
-	}
-}
-
-func TestLimitsAreThoseOfTheDirectory(t *testing.T) {
-	if spacesMax != sets.SpacesMax || nameBytesMax != sets.NameBytesMax {
-		t.Errorf("the directory allows %d spaces with names of %d bytes", sets.SpacesMax, sets.NameBytesMax)
 	}
 }

@@ -48,6 +48,18 @@ const BlockSize = 1 << BlockShift
 // NameBytesMax is the longest name accepted, in bytes.
 const NameBytesMax = 128
 
+// These are the limits of the directory. A bootstrap that exceeded them would never finish.
+const (
+	SpacesMax     = 1 << 10
+	LabelBytesMax = 64
+)
+
+// IsLabel reports whether a text may name a Set or a space.
+func IsLabel(name string) bool {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
+	return name != "" && len(name) <= LabelBytesMax && strings.Trim(name, allowed) == ""
+}
+
 // SectionOf returns the section of a position. Blocks of BlockSize positions are assigned to the
 // sections round-robin.
 func SectionOf(p Position, sections uint32) Section {

@@ -7,12 +7,11 @@ import (
 
 	"github.com/seqsvr/seqsvr/ids"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/sets"
 )
 
 func TestOneUseOfASpaceIsRememberedForAWholePeriod(t *testing.T) {
 	s := NewSampler(time.Now())
-	s.Spaces.Note(&terms.Space{ID: sets.SpacesMax, Name: "last"})
+	s.Spaces.Note(&terms.Space{ID: terms.SpacesMax, Name: "last"})
 	for period, want := range [][]string{{"last", "uid"}, {"last", "uid"}, {"uid"}} {
 		s.Spaces.Note(&terms.DefaultSpaces()[0])
 		if got := s.Spaces.Names(); !slices.Equal(got, want) {
