@@ -62,8 +62,7 @@ func touchAndRead(t *testing.T, f *fleet) {
 
 // replayTrace replays one day of chat traffic, including its retries, as fast as possible.
 func replayTrace(t *testing.T, f *fleet) {
-	tr, err := testdata.ChatTrace()
-	must(t, err)
+	tr := testdata.ChatTrace()
 	const senders = 256
 	c := f.client
 	var mu sync.Mutex

@@ -29,8 +29,7 @@ type traceRun struct {
 }
 
 func newTraceRun(t *testing.T, f *fleet) *traceRun {
-	trace, err := testdata.ChatTrace()
-	must(t, err)
+	trace := testdata.ChatTrace()
 	r := &traceRun{t: t, f: f, trace: trace, rec: history.NewRecorder(), targets: f.targets(t, 4), late: make(chan struct{})}
 	sends := trace.Sends
 	if long() == 0 {
@@ -187,5 +186,47 @@ func (r *traceRun) verify() {
 	}
 	if twice*20 > len(numbers) {
 		t.Errorf("%d of %d messages have two numbers", twice, len(numbers))
+	}
+}
+
+func TestChatTraceHasExpectedSizeAndDistribution(t *testing.T) {
+	tr := testdata.ChatTrace()
+	if len(tr.Conversations) != 2000 || tr.Messages != 60_000 {
+		t.Fatalf("%d conversations, %d messages", len(tr.Conversations), tr.Messages)
+	}
+	retries, groups, most := 0, 0, 0
+	for i, s := range tr.Sends {
+		if s.Retry {
+			retries++
+		}
+		if i > 0 && s.At < tr.Sends[i-1].At {
+			t.Fatalf("send %d is before the one before it", i)
+		}
+	}
+	for _, c := range tr.Conversations {
+		if c.Members > 2 {
+			groups++
+		}
+		if c.Messages == 0 {
+			t.Fatalf("conversation %s is silent", c.Name)
+		}
+		most = max(most, c.Messages)
+	}
+	t.Logf("%d sends, %d of them retries; %d groups; the busiest conversation has %d messages", len(tr.Sends), retries, groups, most)
+	if share := float64(retries) / float64(len(tr.Sends)); share < 0.05 || share > 0.2 {
+		t.Errorf("share of retries is %.2f", share)
+	}
+	if groups < 400 || groups > 800 {
+		t.Errorf("%d groups", groups)
+	}
+	if most < 20*tr.Messages/2000 {
+		t.Errorf("the busiest conversation has %d messages: no heavy tail", most)
+	}
+	ids := map[[16]byte]bool{}
+	for m := range tr.Messages {
+		ids[tr.RequestID(m)] = true
+	}
+	if len(ids) != tr.Messages {
+		t.Errorf("%d request ids for %d messages", len(ids), tr.Messages)
 	}
 }

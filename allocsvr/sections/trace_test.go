@@ -61,10 +61,7 @@ func playTrace(tr *testdata.Trace, s Steps) (r traceResult) {
 
 // Run this test with -v to print the table in docs/operate/steps.md.
 func TestAdaptiveReservationSizeBeatsFixedSizesOnChatTraffic(t *testing.T) {
-	tr, err := testdata.ChatTrace()
-	if err != nil {
-		t.Fatal(err)
-	}
+	tr := testdata.ChatTrace()
 	adaptive := func(target time.Duration) Steps {
 		return Steps{Adaptive: true, Min: DefaultMin, Max: DefaultMax, Target: target}
 	}

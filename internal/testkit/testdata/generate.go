@@ -1,4 +1,4 @@
-package main
+package testdata
 
 import (
 	"cmp"
@@ -7,47 +7,41 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testdata"
 )
 
-// params configures a trace. The defaults produce the committed trace.
-type params struct {
-	seed          uint64
-	conversations int
-	messages      int
+const (
+	seed              = 1
+	conversationCount = 2000
+	messageCount      = 60_000
 	// skew is the Zipf exponent: the conversation of rank r gets a share proportional to 1/r^skew.
-	skew float64
+	skew = 1.05
 	// groups is the share of conversations with more than two members.
-	groups float64
+	groups = 0.3
 	// retried is the share of messages that are resent, one to three times each.
-	retried float64
-	day     time.Duration
-}
+	retried = 0.05
+	day     = 24 * time.Hour
+)
 
-func defaults() params {
-	return params{seed: 1, conversations: 2000, messages: 60_000, skew: 1.05, groups: 0.3, retried: 0.05, day: 24 * time.Hour}
-}
-
-func generate(p params) *testdata.Trace {
-	rng := rand.New(rand.NewPCG(p.seed, 0))
-	t := &testdata.Trace{Seed: p.seed, Conversations: conversations(p, rng)}
-	for i, n := range sizes(p) {
-		t.Sends = append(t.Sends, talk(p, rng, i, n, t.Conversations[i].Members)...)
+// ChatTrace returns a synthetic day of chat traffic, which is the same in every call.
+func ChatTrace() *Trace {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	t := &Trace{Conversations: conversations(rng)}
+	for i, n := range sizes() {
+		t.Sends = append(t.Sends, talk(rng, i, n, t.Conversations[i].Members)...)
 	}
 	number(t)
-	t.Sends = append(t.Sends, retries(p, rng, t.Sends)...)
+	t.Sends = append(t.Sends, retries(rng, t.Sends)...)
 	sortByTime(t.Sends)
 	return t
 }
 
 // conversations generates conversations, named si_A_B for two people and sg_N for a group.
-func conversations(p params, rng *rand.Rand) []testdata.Conversation {
-	var out []testdata.Conversation
+func conversations(rng *rand.Rand) []Conversation {
+	var out []Conversation
 	seen := map[string]bool{}
-	for len(out) < p.conversations {
-		c := testdata.Conversation{Members: 2}
-		if rng.Float64() < p.groups {
+	for len(out) < conversationCount {
+		c := Conversation{Members: 2}
+		if rng.Float64() < groups {
 			c.Name = fmt.Sprintf("sg_%d", 100_000+rng.IntN(900_000))
 			// Most groups are small, a few have hundreds of members.
 			c.Members = 3 + int(math.Min(497, 4/math.Pow(rng.Float64(), 0.8)))
@@ -64,32 +58,32 @@ func conversations(p params, rng *rand.Rand) []testdata.Conversation {
 }
 
 // sizes distributes the messages over the conversations by Zipf's law, with at least one each.
-func sizes(p params) []int {
-	weight, sum := make([]float64, p.conversations), 0.0
+func sizes() []int {
+	weight, sum := make([]float64, conversationCount), 0.0
 	for i := range weight {
-		weight[i] = math.Pow(float64(i+1), -p.skew)
+		weight[i] = math.Pow(float64(i+1), -skew)
 		sum += weight[i]
 	}
-	out, left := make([]int, p.conversations), p.messages-p.conversations
+	out, left := make([]int, conversationCount), messageCount-conversationCount
 	given := 0
 	for i, w := range weight {
 		out[i] = 1 + int(w/sum*float64(left))
 		given += out[i]
 	}
-	out[0] += p.messages - given
+	out[0] += messageCount - given
 	return out
 }
 
 // talk spreads a conversation's n messages over the day, in bursts of quick replies separated by
 // idle periods.
-func talk(p params, rng *rand.Rand, conversation, n, members int) []testdata.Send {
-	var out []testdata.Send
+func talk(rng *rand.Rand, conversation, n, members int) []Send {
+	var out []Send
 	for n > 0 {
 		burst := min(n, 1+int(rng.ExpFloat64()*8))
 		n -= burst
-		at := start(p, rng)
+		at := start(rng)
 		for range burst {
-			out = append(out, testdata.Send{At: at, Conversation: conversation, Sender: rng.IntN(members)})
+			out = append(out, Send{At: at, Conversation: conversation, Sender: rng.IntN(members)})
 			at += time.Duration(rng.ExpFloat64() * float64(3*time.Second))
 		}
 	}
@@ -98,24 +92,24 @@ func talk(p params, rng *rand.Rand, conversation, n, members int) []testdata.Sen
 
 // start picks the start time of a burst. Bursts are twice as likely in the busiest hour as on
 // average, and rare at night.
-func start(p params, rng *rand.Rand) time.Duration {
+func start(rng *rand.Rand) time.Duration {
 	for {
 		x := rng.Float64()
 		busy := 0.5 + 0.5*math.Sin(2*math.Pi*(x-0.4))
 		if rng.Float64() < 0.03+busy {
-			return time.Duration(x * float64(p.day))
+			return time.Duration(x * float64(day))
 		}
 	}
 }
 
-func sortByTime(s []testdata.Send) {
+func sortByTime(s []Send) {
 	for i := range s {
 		s[i].At = s[i].At.Truncate(time.Millisecond)
 	}
-	slices.SortStableFunc(s, func(a, b testdata.Send) int { return cmp.Compare(a.At, b.At) })
+	slices.SortStableFunc(s, func(a, b Send) int { return cmp.Compare(a.At, b.At) })
 }
 
-func number(t *testdata.Trace) {
+func number(t *Trace) {
 	sortByTime(t.Sends)
 	for i := range t.Sends {
 		t.Sends[i].Message = i
@@ -126,10 +120,10 @@ func number(t *testdata.Trace) {
 
 // retries generates the messages that clients send again because they received no reply. The delay
 // is random, so some retries race with the original message.
-func retries(p params, rng *rand.Rand, sent []testdata.Send) []testdata.Send {
-	var out []testdata.Send
+func retries(rng *rand.Rand, sent []Send) []Send {
+	var out []Send
 	for _, s := range sent {
-		if rng.Float64() >= p.retried {
+		if rng.Float64() >= retried {
 			continue
 		}
 		for n := 1 + rng.IntN(3); n > 0; n-- {
