@@ -12,9 +12,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/bench"
 )
 
-// etcdQuota is the largest database size that etcd recommends.
-const etcdQuota = 8 << 30
-
 type etcdCluster struct {
 	box    *sandbox
 	leader atomic.Int32
@@ -34,9 +31,6 @@ func startEtcd(ctx context.Context, box *sandbox) (deployment, error) {
 		if box.runs(killWorkload) || box.runs(lossWorkload) {
 			ms := int(failureTimeout.Milliseconds())
 			args = append(args, "--election-timeout", strconv.Itoa(ms), "--heartbeat-interval", strconv.Itoa(ms/10))
-		}
-		if box.longRun {
-			args = append(args, "--quota-backend-bytes", strconv.Itoa(etcdQuota), "--auto-compaction-mode", "periodic", "--auto-compaction-retention", "1m")
 		}
 		if err := box.spawn(name, "etcd", args...); err != nil {
 			return nil, err
@@ -88,21 +82,6 @@ func (e *etcdCluster) connect(ctx context.Context, timeout time.Duration) (bench
 		}
 		return nil
 	}), nil
-}
-
-func (e *etcdCluster) prefill(ctx context.Context, n int) error {
-	c := newEtcdClient(callTimeout)
-	defer c.CloseIdleConnections()
-	// A large etcd can stall for longer than its request timeout. A repeated put only raises a counter.
-	const attempts = 3
-	return fillInBatches(ctx, n, 2*batchTarget, steadyName, func(names []string) (err error) {
-		for range attempts {
-			if err = c.put(ctx, e.box.addr(int(e.leader.Load())), names, make([]uint64, len(names))); err == nil {
-				break
-			}
-		}
-		return err
-	})
 }
 
 // splitDuplicates divides the indexes of names into the fewest groups that hold no name twice.

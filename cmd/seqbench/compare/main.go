@@ -79,7 +79,7 @@ func comparisonCommand(o *options) *cobra.Command {
 	fs := cmd.Flags()
 	fs.StringSliceVar(&o.systems, "systems", namesOf(systems), "systems to measure; the messages workload has its own: "+strings.Join(namesOf(messageSystems), ", "))
 	fs.StringSliceVar(&o.workloads, "workloads", []string{"warm", "zipf", "chat", "new", killWorkload}, "any of "+strings.Join(workloadNames(), ", "))
-	fs.IntVar(&o.rounds, "rounds", 3, "how often each system is started and measured; steady: how often an empty one is, both before and after the full one, which may be 0")
+	fs.IntVar(&o.rounds, "rounds", 3, "how often each system is started and measured; steady runs once")
 	fs.IntVar(&o.callers, "callers", 64, "number of concurrent callers")
 	fs.IntVar(&o.clients, "clients", 1, "number of clients that the calls are spread over; more than one use TLS")
 	fs.DurationVar(&o.duration, "duration", 10*time.Second, "measured time per workload and round")
@@ -95,11 +95,9 @@ func comparisonCommand(o *options) *cobra.Command {
 	fs.BoolVar(&o.steady.requestIDs, "request-ids", false, "steady: give each call to seqsvr and Redis a request ID; a full Redis first runs without them")
 	fs.IntVar(&o.steady.names, "names", 10_000_000, "steady: number of names to prefill and use")
 	fs.DurationVar(&o.steady.prefillLimit, "prefill-limit", 20*time.Minute, "steady: time after which a system's prefill is given up")
-	fs.DurationVar(&o.steady.duration, "steady-duration", 2*time.Minute, "steady: time of the saturated run on the full store; the paced run takes half of it")
+	fs.DurationVar(&o.steady.duration, "steady-duration", 2*time.Minute, "steady: time of the saturated run; the paced run takes half of it")
 	fs.IntVar(&o.steady.flushes, "flushes", 2, "steady: seqsvr's saturated run goes on until each node has done this many flushes")
-	fs.IntVar(&o.steady.snapshots, "snapshots", 1, "steady: the same for snapshots")
-	fs.BoolVar(&o.steady.backup, "backup", false, "steady: that run includes a seqctl backup, for which the leader takes a snapshot")
-	fs.DurationVar(&o.steady.limit, "steady-limit", 15*time.Minute, "steady: time after which that run stops waiting for flushes and snapshots")
+	fs.DurationVar(&o.steady.limit, "steady-limit", 15*time.Minute, "steady: time after which that run stops waiting for flushes")
 	return cmd
 }
 
@@ -127,8 +125,8 @@ func (o *options) runs(workload string) bool { return slices.Contains(o.workload
 
 func (o *options) check() error {
 	switch {
-	case o.rounds < 0 || o.rounds == 0 && !slices.Equal(o.workloads, []string{steadyWorkload}):
-		return cli.Usagef("--rounds %d: want at least 1, or 0 for the steady workload alone", o.rounds)
+	case o.rounds < 1:
+		return cli.Usagef("--rounds %d: want at least 1", o.rounds)
 	case o.callers < 1 || o.callers > maxCallers:
 		return cli.Usagef("--callers %d: want 1 to %d", o.callers, maxCallers)
 	case o.users < 1 || o.users > maxNames:
@@ -167,8 +165,8 @@ func (o steadyOptions) check() error {
 		return fmt.Errorf("--names %d: want 1 to %d", o.names, maxNames)
 	case o.duration <= 0 || o.limit <= 0 || o.prefillLimit <= 0:
 		return errors.New("--steady-duration, --steady-limit and --prefill-limit: want positive durations")
-	case o.flushes < 0 || o.snapshots < 0:
-		return errors.New("--flushes and --snapshots: want 0 or more")
+	case o.flushes < 0:
+		return errors.New("--flushes: want 0 or more")
 	}
 	return nil
 }

@@ -42,7 +42,8 @@ func (r *results) markdown() string {
 		r.messageTables(&b)
 	}
 	if r.SteadyNames > 0 {
-		r.steadyTables(&b)
+		fmt.Fprintf(&b, "\n## Steady state\n\nOne run with %s names, used uniformly by %d callers. p99 is at %s/s.\n\n%s\n",
+			commas(r.SteadyNames), r.Callers, commas(steadyRate), r.SteadyTable())
 	}
 	b.WriteString("\n## Versions\n\n")
 	for _, v := range versionsOf(r.Systems) {
@@ -135,4 +136,30 @@ func commas(n int) string {
 		return strconv.Itoa(n)
 	}
 	return fmt.Sprintf("%s,%03d", commas(n/1000), n%1000)
+}
+
+func (s *systemResults) steadyOrZero() steadyResult {
+	if s.Steady == nil {
+		return steadyResult{}
+	}
+	return *s.Steady
+}
+
+func tableHead(b *strings.Builder, columns ...string) {
+	if !strings.HasSuffix(b.String(), "\n\n") {
+		b.WriteString("\n")
+	}
+	tableRow(b, "System", columns...)
+	fmt.Fprintf(b, "|---|%s\n", strings.Repeat("---:|", len(columns)))
+}
+
+func tableRow(b *strings.Builder, title string, cells ...string) {
+	fmt.Fprintf(b, "| %s | %s |\n", title, strings.Join(cells, " | "))
+}
+
+func measured(x float64) string {
+	if x == 0 {
+		return notMeasured
+	}
+	return figure(x)
 }

@@ -38,7 +38,7 @@ var parts = []part{
 	},
 	{
 		"conversations", []string{"seqsvr-exact", "redis-wait", "postgres"},
-		"--workloads steady --request-ids --names 10000000 --callers 512 --rounds 0 --steady-duration 20s --flushes 1 --snapshots 0",
+		"--workloads steady --request-ids --names 10000000 --callers 512 --steady-duration 20s --flushes 1",
 		"--names 20000 --steady-duration 2s --flushes 0",
 	},
 	{

@@ -118,11 +118,11 @@ func (f *figures) InboxOperations() string {
 	return fmt.Sprintf("%.4f", *operations)
 }
 
-// ConversationTable is the table of the steady workload.
-func (f *figures) ConversationTable() string {
+// SteadyTable is the table of the steady workload.
+func (r *results) SteadyTable() string {
 	var b strings.Builder
 	tableHead(&b, "Highest rate", "Measured for (s)", "p99 (ms)")
-	for _, s := range f.Conversations.Systems {
+	for _, s := range r.Systems {
 		for _, note := range []string{withIDs, withoutIDs} {
 			m, ok := s.steadyRuns()[note]
 			if !ok {

@@ -71,7 +71,7 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 					}
 				}
 			}
-			s.Versions, s.Steady = []string{"seqsvr 1"}, &steadyResult{FullRate: rate, RequestIDs: true, Store: &storeResult{Flushes: 2}}
+			s.Versions, s.Steady = []string{"seqsvr 1"}, &steadyResult{FullRate: rate, RequestIDs: true}
 			if !s.isSeqsvr() {
 				s.Steady.Baseline = &steadyResult{FullRate: 2 * rate}
 			}

@@ -34,8 +34,6 @@ type sandbox struct {
 	firstPort int
 	processes []*process
 	closers   []func()
-	// longRun selects the settings for the steady workload.
-	longRun bool
 	// usersFilled is set once the uids of the users workloads exist.
 	usersFilled bool
 	// user runs the commands; nil means the current user.
@@ -151,16 +149,6 @@ func (b *sandbox) process(name string) (*process, error) {
 		}
 	}
 	return nil, fmt.Errorf("no server is named %q", name)
-}
-
-// nodes returns how many servers hold the data, which leaves out Redis's Sentinels.
-func (b *sandbox) nodes() (n int) {
-	for _, name := range eachNode(nodeName) {
-		if _, err := b.process(name); err == nil {
-			n++
-		}
-	}
-	return n
 }
 
 func (p *process) running() bool {

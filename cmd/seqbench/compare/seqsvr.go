@@ -22,9 +22,9 @@ import (
 const space = "conv"
 
 type seqsvrCluster struct {
-	box           *sandbox
-	tls           cli.TLS
-	exact, secure bool
+	box   *sandbox
+	tls   cli.TLS
+	exact bool
 	// sdk is the first of the clients.
 	sdk     *client.Client
 	clients []*client.Client
@@ -46,19 +46,14 @@ func startSeqsvrExact(ctx context.Context, box *sandbox) (deployment, error) {
 	return s, s.start(ctx)
 }
 
-func startSeqsvrTLS(ctx context.Context, box *sandbox) (deployment, error) {
-	s := &seqsvrCluster{box: box, secure: true}
-	return s, s.start(ctx)
-}
-
 // servesMetrics reports whether the nodes get an HTTP port. The benchmark reads it only without TLS.
 func (s *seqsvrCluster) servesMetrics() bool {
-	return s.tls.CA == "" && (s.box.longRun || s.box.runsUsers())
+	return s.tls.CA == "" && (s.box.runs(steadyWorkload) || s.box.runsUsers())
 }
 
 func (s *seqsvrCluster) start(ctx context.Context) (err error) {
 	box := s.box
-	if s.secure || box.runsFleet() {
+	if box.runsFleet() {
 		if s.tls, err = box.makeCertificates(); err != nil {
 			return err
 		}

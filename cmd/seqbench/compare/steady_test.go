@@ -70,16 +70,6 @@ func TestRepeatedNamesOfOneUpsertGetConsecutiveNumbers(t *testing.T) {
 	}
 }
 
-func TestParseDiskWritten(t *testing.T) {
-	got, err := parseDiskWritten("   1  2  3  4  5  6  7  8  9 10 11\n")
-	if got != 7*512 || err != nil {
-		t.Errorf("got %d, %v", got, err)
-	}
-	if _, err := parseDiskWritten("1 2 3"); err == nil {
-		t.Error("short statistics were accepted")
-	}
-}
-
 func TestStealIsAShareOfAllCPUTimeSinceTheFirstReading(t *testing.T) {
 	before := procfs.CPUStat{User: 100, Idle: 100, Steal: 100}
 	after := procfs.CPUStat{User: 104, System: 1, Idle: 103, Steal: 102}
@@ -96,11 +86,10 @@ func TestParseStoreMetrics(t *testing.T) {
 seqsvr_store_flush_seconds_sum 9.5
 seqsvr_store_flush_seconds_count{set="a b"} 2
 seqsvr_store_snapshots_total 1
-seqsvr_store_operations_total 9
 seqsvr_store_overlay_dirty_keys 1.5e+06
 `
-	got, err := parseStoreMetrics(most + "seqsvr_store_applied_index 77\n")
-	if want := (storeMetrics{2, 1, 1_500_000, 77, 9}); got != want || err != nil {
+	got, err := parseStoreMetrics(most + "seqsvr_store_operations_total 1.5e+06\n")
+	if want := (storeMetrics{2, 1_500_000}); got != want || err != nil {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
 	if _, err := parseStoreMetrics(most); err == nil {
@@ -110,35 +99,22 @@ seqsvr_store_overlay_dirty_keys 1.5e+06
 
 func TestFlushesAreThoseOfTheSlowestNodeDuringTheRun(t *testing.T) {
 	w := storeWatch{
-		first: [replicas]storeMetrics{{flushes: 5}, {flushes: 9, snapshots: 1}, {}},
-		last:  [replicas]storeMetrics{{flushes: 8, snapshots: 2}, {flushes: 11, snapshots: 2}, {flushes: 4, snapshots: 3}},
+		first: [replicas]storeMetrics{{flushes: 5}, {flushes: 9}, {}},
+		last:  [replicas]storeMetrics{{flushes: 8}, {flushes: 11}, {flushes: 4}},
 	}
-	r := w.result()
-	if !r.reached(steadyOptions{flushes: 2, snapshots: 1}) || r.reached(steadyOptions{flushes: 3}) || r.reached(steadyOptions{snapshots: 2}) {
-		t.Errorf("got %+v, want 2 flushes and 1 snapshot", r)
-	}
-}
-
-func TestEmptyRoundsGiveTheMeanRateAndTheMedianP99(t *testing.T) {
-	var r steadyResult
-	for _, round := range []emptyRound{{Rate: 300, P99: 900}, {Rate: 300, P99: 10}, {Rate: 900, P99: 20}} {
-		r.addEmpty(round)
-	}
-	if r.EmptyRate != 500 || r.EmptyP99 != 20 {
-		t.Errorf("got %v/s and a p99 of %v ms, want 500 and 20", r.EmptyRate, r.EmptyP99)
+	if got := w.flushes(); got != 2 {
+		t.Errorf("got %d flushes, want 2", got)
 	}
 }
 
-func TestSteadyTablesKeepThePartsThatWereMeasured(t *testing.T) {
-	r := newResults(&options{systems: []string{"seqsvr", "etcd", "postgres"}, workloads: []string{steadyWorkload}, steady: steadyOptions{names: 1000}})
-	r.Systems[0].Steady = &steadyResult{EmptyRate: 4000, FullRate: 3000, FullSeconds: 120, EmptyP99: 10, FullP99: 15, Store: &storeResult{2, 1, 5000, 4600, 7}}
-	r.Systems[1].Steady = &steadyResult{EmptyRate: 900}
+func TestSteadyTableKeepsThePartsThatWereMeasured(t *testing.T) {
+	r := newResults(&options{systems: []string{"seqsvr", "postgres"}, workloads: []string{steadyWorkload}, steady: steadyOptions{names: 1000}})
+	r.Systems[0].Steady = &steadyResult{FullRate: 3000, FullSeconds: 120, FullP99: 15}
+	r.Systems[1].Steady = &steadyResult{FullRate: 900, FullSeconds: 60}
 	text := r.markdown()
 	for _, want := range []string{
-		"| seqsvr | 4,000 | 3,000 | 0.75 | 120 | 10.0 | 15.0 | 1.50 |",
-		"| seqsvr | 2 | 1 | 5,000 | 4,600 | 7.0 |",
-		"| etcd | 900 | not measured | not measured |",
-		"| PostgreSQL, 1 standby | not measured |",
+		"| seqsvr, without IDs | 3,000 | 120 | 15.0 |",
+		"| PostgreSQL, 1 standby, without IDs | 900 | 60 | not measured |",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)

@@ -41,7 +41,6 @@ const (
 var systems = []system{
 	{"seqsvr", "seqsvr", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvr, nil},
 	{"seqsvr-exact", "seqsvr, exact space", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvrExact, nil},
-	{"seqsvr-tls", "seqsvr, TLS", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvrTLS, nil},
 	{"redis-wait", "Redis, 2 replicas, WAIT", true, faultFailover, []string{"redis-server"}, startRedisReplicated, nil},
 	{"redis-async", "Redis, 2 replicas, async", true, faultFailover, []string{"redis-server"}, startRedisAsync, nil},
 	{"etcd", "etcd", true, faultFailover, []string{"etcd"}, startEtcd, nil},

@@ -2,14 +2,9 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
@@ -19,16 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-const (
-	clockTick  = 10 * time.Millisecond // the unit of CPU times in /proc
-	sectorSize = 512                   // the unit of a disk's statistics and of a file's blocks
-)
-
-// memory is a server's resident memory, in bytes.
-type memory struct {
-	Anonymous uint64 `json:"anonymous_bytes"`
-	Shared    uint64 `json:"shared_bytes"`
-}
+const clockTick = 10 * time.Millisecond // the unit of CPU times in /proc
 
 // families returns each server's process and its children, because PostgreSQL works in those.
 func (b *sandbox) families() ([][]procfs.ProcStat, error) {
@@ -67,63 +53,26 @@ func cpuTimeOf(processes []procfs.ProcStat) (total time.Duration) {
 	return total
 }
 
-// raisePeak raises peak to the memory that the largest server uses now.
-func (b *sandbox) raisePeak(peak *memory) error {
-	families, err := b.families()
-	for _, family := range families {
-		var anonymous uint64
-		for _, s := range family {
-			m := memoryOf(s.PID)
-			anonymous += m.Anonymous
-			// A server's processes map the same shared memory, so it is not summed.
-			peak.Shared = max(peak.Shared, m.Shared)
-		}
-		peak.Anonymous = max(peak.Anonymous, anonymous)
-	}
-	return err
-}
-
 // anonymousMemory sums the anonymous memory of all servers and their children.
 func (b *sandbox) anonymousMemory() (total uint64, err error) {
 	families, err := b.families()
 	for _, s := range slices.Concat(families...) {
-		total += memoryOf(s.PID).Anonymous
+		total += anonymousMemoryOf(s.PID)
 	}
 	return total, err
 }
 
-// memoryOf returns zeros for a process that has ended.
-func memoryOf(pid int) memory {
+// anonymousMemoryOf returns 0 for a process that has ended.
+func anonymousMemoryOf(pid int) uint64 {
 	proc, err := procfs.NewProc(pid)
 	if err != nil {
-		return memory{}
+		return 0
 	}
 	status, err := proc.NewStatus()
 	if err != nil {
-		return memory{}
+		return 0
 	}
-	return memory{status.RssAnon, status.RssShmem}
-}
-
-// largestData returns the disk space that the largest server's directory occupies.
-func (b *sandbox) largestData() (largest int64, err error) {
-	for _, p := range b.processes {
-		var size int64
-		err := filepath.Walk(b.file(p.name), func(_ string, info fs.FileInfo, err error) error {
-			if errors.Is(err, fs.ErrNotExist) {
-				return nil // The server has just deleted the file.
-			}
-			if err == nil {
-				size += info.Sys().(*syscall.Stat_t).Blocks * sectorSize
-			}
-			return err
-		})
-		if err != nil {
-			return 0, err
-		}
-		largest = max(largest, size)
-	}
-	return largest, nil
+	return status.RssAnon
 }
 
 // diskStatistics returns the kernel's counters for the disk that holds dir.
@@ -139,15 +88,6 @@ func diskStatistics(dir string) (string, error) {
 	return string(stat), nil
 }
 
-// diskWritten returns the bytes that all programs have written to the disk that holds dir.
-func diskWritten(dir string) (uint64, error) {
-	stat, err := diskStatistics(dir)
-	if err != nil {
-		return 0, err
-	}
-	return parseDiskWritten(stat)
-}
-
 // awaitIdleDisk waits, for at most the given time, until the disk that holds dir has nothing to do. A
 // file system may discard the blocks of the previous system's files long after they were deleted, which
 // stalls the next system's syncs.
@@ -160,19 +100,9 @@ func awaitIdleDisk(ctx context.Context, dir string, limit time.Duration) error {
 			return err
 		}
 		previous = stat
-		notify.Pause(ctx, sampleEvery)
+		notify.Pause(ctx, 500*time.Millisecond)
 	}
 	return ctx.Err()
-}
-
-func parseDiskWritten(stat string) (uint64, error) {
-	const sectorsWritten = 6
-	fields := strings.Fields(stat)
-	if len(fields) <= sectorsWritten {
-		return 0, fmt.Errorf("the disk's statistics %q have too few fields", stat)
-	}
-	sectors, err := strconv.ParseUint(fields[sectorsWritten], 10, 64)
-	return sectors * sectorSize, err
 }
 
 // machineCPU returns the time that all processors have spent in each state.

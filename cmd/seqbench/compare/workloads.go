@@ -24,7 +24,6 @@ type workload struct {
 var workloads = []workload{
 	{Name: "warm", Title: "100,000 warm names", load: bench.Load{FirstKey: 1e10, Keys: 100_000, Touch: true}},
 	{Name: "zipf", Title: "Zipf over 2 million names, cold start", load: bench.Load{FirstKey: 2e10, Keys: 2_000_000, Dist: "zipf"}},
-	{Name: "paced", Title: "Zipf at 10,000/s", load: bench.Load{FirstKey: 3e10, Keys: 2_000_000, Dist: "zipf", Rate: 10_000}},
 	{Name: "chat", Title: "Chat", load: bench.Load{FirstKey: 4e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat"}},
 	{Name: "chat-paced", Title: "Chat at 2,000/s", load: bench.Load{FirstKey: 6e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat", Rate: 2000}},
 	{Name: "chat-ids-paced", Title: "Chat with request IDs at 2,000/s", requestIDs: true, load: bench.Load{FirstKey: 8e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat", Rate: 2000}},
