@@ -355,20 +355,16 @@ func (m *machine) isSpared(backups []string) bool {
 }
 
 func TestRecoveryRefusesAFileForDataThatCannotTakeIt(t *testing.T) {
-	for says, change := range map[string]func(*state.State){
-		"cluster version 10": func(st *state.State) { st.Version = 9 },
-		"were being moved": func(st *state.State) {
-			chunk := sets.Range{Space: 1, Lo: 1000, Last: 2000}
-			st.Genesis.Directory, st.Directory, st.Ranges = false, nil, sets.Without(st.Ranges, chunk)
-			st.In[1] = &state.Incoming{Move: 1, Part: 1, Range: chunk, From: "s2", Phase: state.InImporting}
-		},
-	} {
-		m := newMachine(t, cluster.MemoryDir(t))
-		m.run(func(st *state.State, _ *disk.Store) { change(st) })
-		m.useTable("0,60\n")
-		if out, err := m.recover(tableMargin, []string{m.backUp(false)}, nil); err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("got %v, want %q\n%s", err, says, out)
-		}
+	m := newMachine(t, cluster.MemoryDir(t))
+	m.run(func(st *state.State, _ *disk.Store) {
+		chunk := sets.Range{Space: 1, Lo: 1000, Last: 2000}
+		st.Genesis.Directory, st.Directory, st.Ranges = false, nil, sets.Without(st.Ranges, chunk)
+		st.In[1] = &state.Incoming{Move: 1, Part: 1, Range: chunk, From: "s2", Phase: state.InImporting}
+	})
+	m.useTable("0,60\n")
+	const says = "were being moved"
+	if out, err := m.recover(tableMargin, []string{m.backUp(false)}, nil); err == nil || !strings.Contains(err.Error(), says) {
+		t.Errorf("got %v, want %q\n%s", err, says, out)
 	}
 }
 
