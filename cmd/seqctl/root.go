@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"strings"
@@ -39,10 +40,7 @@ If SEQ_CLUSTER_ID is set, only the cluster with that ID is used.`,
 			return a.Check()
 		},
 	}
-	server := app.DefaultServer
-	if env := os.Getenv(app.ServerVariable); env != "" {
-		server = env
-	}
+	server := cmp.Or(os.Getenv(app.ServerVariable), app.DefaultServer)
 	fs := root.PersistentFlags()
 	fs.StringVar(&a.Server, "server", server, "HOST:PORT[,HOST:PORT…] to try (also "+app.ServerVariable+")")
 	fs.StringVar(&a.TokenFile, "token-file", "", "file with the token to log in with (or the token itself in "+cli.TokenVariable+")")
@@ -60,14 +58,12 @@ If SEQ_CLUSTER_ID is set, only the cluster with that ID is used.`,
 // flagError rewrites pflag's errors for users. pflag mistakes a key such as -1 for a flag, and its
 // messages name Go functions.
 func flagError(c *cobra.Command, err error) error {
-	var unknown *pflag.NotExistError
-	if errors.As(err, &unknown) {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		if letters := unknown.GetSpecifiedShortnames(); letters != "" {
 			return cli.Usagef(`unknown flag -%s: if a key is meant, a uid is never negative, and a name that begins with a dash goes after "--"`, letters)
 		}
 	}
-	var value *pflag.InvalidValueError
-	if errors.As(err, &value) {
+	if value, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		f := value.GetFlag()
 		name := "--" + f.Name
 		if f.Shorthand != "" {

@@ -143,12 +143,12 @@ func (a *App) tokenRemedy() string {
 
 func (a *App) explain(err error, how AdminCall) error {
 	if e, ok := errors.AsType[*rpc.Error](err); ok && e.Answered && e.Code == seqpb.Code_CODE_UNAUTHORIZED {
-		a.setContacted(false)
+		a.contacted.Store(false)
 		return fmt.Errorf("%s: %s", e.Text, a.tokenRemedy())
 	}
 	// Record a final refusal here, because the command may replace it with an error of its own.
 	if r := leaderconn.RefusalOf(err); r != nil && !leaderconn.Transient(r) {
-		a.setContacted(false)
+		a.contacted.Store(false)
 	}
 	return Explain(err, how)
 }

@@ -2,6 +2,7 @@ package app
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/rpc"
@@ -15,6 +16,7 @@ func TestDeniedCallNamesSourceOfToken(t *testing.T) {
 		"denied: check that im.token (--token-file) holds":   {TokenFile: "im.token", Token: "seq_x"},
 		"denied: check that SEQ_TOKEN holds":                 {Token: "seq_x"},
 	} {
+		a.contacted = new(atomic.Bool)
 		if got := a.explain(denied, Question).Error(); !strings.HasPrefix(got, want) || strings.Contains(got, "seq_x") {
 			t.Errorf("%q, want %q", got, want)
 		}

@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/term"
-
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/limits"
 	"github.com/seqsvr/seqsvr/internal/files"
@@ -67,19 +65,9 @@ func New(stdout, stderr io.Writer) *App {
 	return &App{
 		Dialer: rpc.Dialer{Cluster: cluster}, cluster: cluster, searched: newSearchMemory(),
 		Out: output{w: stdout}, Err: stderr, relayNoted: new(sync.Once), contacted: new(atomic.Bool),
-		Colours: isTerminal(stdout) && !plain,
-		bars:    isTerminal(stderr) && !plain,
+		Colours: cli.IsTerminal(stdout) && !plain,
+		bars:    cli.IsTerminal(stderr) && !plain,
 	}
-}
-
-func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
-}
-
-func IsTerminalReader(r io.Reader) bool {
-	f, ok := r.(*os.File)
-	return ok && f != nil && term.IsTerminal(int(f.Fd()))
 }
 
 // output is a writer that remembers its first error, so that a command whose output was lost does
@@ -140,11 +128,4 @@ func (a *App) JSON() bool { return a.Format == "json" }
 
 // Contacted reports whether the command has connected to a node in --server, and no node has
 // refused it since. Only then can an outage be the cause of its failure.
-func (a *App) Contacted() bool { return a.contacted != nil && a.contacted.Load() }
-
-// setContacted does nothing for an App that was not created by New.
-func (a *App) setContacted(contacted bool) {
-	if a.contacted != nil {
-		a.contacted.Store(contacted)
-	}
-}
+func (a *App) Contacted() bool { return a.contacted.Load() }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -90,11 +91,7 @@ func (t *Table) Row(cells ...any) {
 func (t *Table) shown() []int {
 	var columns []int
 	for i := range t.heads {
-		empty := true
-		for _, r := range t.rows {
-			empty = empty && r[i] == ""
-		}
-		if !empty || !t.optional[i] {
+		if !t.optional[i] || slices.ContainsFunc(t.rows, func(r []string) bool { return r[i] != "" }) {
 			columns = append(columns, i)
 		}
 	}

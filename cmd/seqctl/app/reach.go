@@ -53,7 +53,7 @@ func (a *App) reachBy(ctx context.Context, try func(ctx context.Context, addr st
 		for _, addr := range a.Servers {
 			err, tried := results[addr]
 			if tried && err == nil {
-				a.setContacted(true)
+				a.contacted.Store(true)
 				return servers, a.checkCA(servers)
 			}
 			if tried {
@@ -97,8 +97,7 @@ func dialCause(err error) string {
 	if wasCutShort(err) {
 		return "no connection in time"
 	}
-	var op *net.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Err.Error()
 	}
 	return err.Error()
@@ -109,7 +108,7 @@ func dialCause(err error) string {
 func (a *App) WithClient(ctx context.Context, texts []string, f func(context.Context, *client.Client, []client.Key) error) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
-	return a.connected(ctx, ctx, texts, f)
+	return a.connected(ctx, texts, f)
 }
 
 // Watching is like WithClient, for commands that run until interrupted. The timeout bounds only the
@@ -118,16 +117,14 @@ func (a *App) Watching(ctx context.Context, texts []string, f func(context.Conte
 	if a.TimeoutGiven {
 		return a.WithClient(ctx, texts, f)
 	}
-	dial, cancel := context.WithTimeout(ctx, a.Timeout)
-	defer cancel()
-	return a.connected(dial, ctx, texts, f)
+	return a.connected(ctx, texts, f)
 }
 
-func (a *App) connected(dial, ctx context.Context, texts []string, f func(context.Context, *client.Client, []client.Key) error) error {
+func (a *App) connected(ctx context.Context, texts []string, f func(context.Context, *client.Client, []client.Key) error) error {
 	if err := a.CheckKeys(texts); err != nil {
 		return err
 	}
-	cl, err := a.Dial(dial)
+	cl, err := a.Connect(ctx)
 	if err != nil {
 		return err
 	}
@@ -137,6 +134,23 @@ func (a *App) connected(dial, ctx context.Context, texts []string, f func(contex
 		return err
 	}
 	return f(ctx, cl, keys)
+}
+
+// Connect is Dial within the timeout, which bounds only the connection.
+func (a *App) Connect(ctx context.Context) (*client.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	return a.Dial(ctx)
+}
+
+// Routes returns the cluster's route table, whatever --space names.
+func (a *App) Routes(ctx context.Context) (*client.Table, error) {
+	cl, err := a.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer cl.Close()
+	return cl.Routes(), nil
 }
 
 func (a *App) Dial(ctx context.Context) (*client.Client, error) {
@@ -165,7 +179,7 @@ func (a *App) Dial(ctx context.Context) (*client.Client, error) {
 	var notSent *status.NotSent
 	switch {
 	case errors.As(err, &refused) && refused.Code == seqpb.Code_CODE_UNAUTHORIZED:
-		a.setContacted(false)
+		a.contacted.Store(false)
 		return nil, fmt.Errorf("%s: %s", refused.Message, a.tokenRemedy())
 	case errors.As(err, &refused) && (refused.Code == seqpb.Code_CODE_NOT_READY || refused.Code == seqpb.Code_CODE_UNAVAILABLE):
 		return nil, unavailableError{error: fmt.Errorf("the server at %s does not serve yet: %s: try again", brief.List(servers), refused.Message)}

@@ -66,7 +66,7 @@ func (m *searchMemory) silentLast(addrs []string) []string {
 // workingFirst returns addrs with a node that passes the probe at the front, and the nodes that hang at the end. It
 // takes at most twice the patience, or five times if no node answers by then, however many addresses there are.
 func (a *App) workingFirst(ctx context.Context, addrs []string, patience time.Duration, works probe) []string {
-	if len(addrs) < 2 || a.searched == nil { // An App that was not created by New tries the addresses in turn.
+	if len(addrs) < 2 {
 		return addrs
 	}
 	addrs = a.searched.silentLast(addrs)

@@ -28,7 +28,7 @@ func (l reachedLeader) isRecent() bool { return time.Since(l.at) < trustedFor }
 // leader, a later one gets the call. But a node outside the directory Set must wait for the time of an election: the
 // directory's old leader may hang, and such a node would forward the call to it.
 func (a *App) adminNodeFirst(ctx context.Context, addrs []string) []string {
-	if len(addrs) < 2 || a.searched == nil {
+	if len(addrs) < 2 {
 		return addrs
 	}
 	electionEnds := time.Now().Add(5 * a.leaderPatience())

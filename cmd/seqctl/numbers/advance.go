@@ -72,7 +72,7 @@ is audited. If the space limits jumps (seqctl space set --max-jump), --force ove
 			if err != nil || n < 0 {
 				return cli.Usagef("--to %q: want an integer from 0 to %d", to, int64(math.MaxInt64))
 			}
-			if n >= hugeJump && !yes && app.IsTerminalReader(c.InOrStdin()) {
+			if n >= hugeJump && !yes && cli.IsTerminal(c.InOrStdin()) {
 				if err := confirmJump(c, a, args, n); err != nil {
 					return err
 				}

@@ -138,7 +138,7 @@ func (r *Raiser) runBatch(ctx context.Context, earlier [][]client.Target, batch 
 		case err == nil:
 			r.count(&results[i])
 		case errors.Is(err, client.ErrInvalidArgument):
-			r.rejectedLocked("%v", err)
+			r.rejectedLocked(err)
 		case r.err == nil:
 			r.err = app.Failed(err)
 		}
@@ -216,16 +216,16 @@ func (r *Raiser) previewRefused(ctx context.Context, batch []client.Target, out 
 	return nil
 }
 
-func (r *Raiser) reject(format string, args ...any) {
+func (r *Raiser) reject(why error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.rejectedLocked(format, args...)
+	r.rejectedLocked(why)
 }
 
-func (r *Raiser) rejectedLocked(format string, args ...any) {
+func (r *Raiser) rejectedLocked(why error) {
 	switch r.Rejected++; {
 	case r.Rejected <= reportedRejectionsMax:
-		cli.Print(r.App.Err, fmt.Errorf("rejected: "+format, args...))
+		cli.Print(r.App.Err, fmt.Errorf("rejected: %w", why))
 	case r.Rejected == reportedRejectionsMax+1:
 		cli.Print(r.App.Err, errors.New("further rejections are counted but not listed"))
 	}

@@ -83,7 +83,7 @@ func (ex *exporting) run(c *cobra.Command) (err error) {
 	if fs.Changed("db") && fs.Changed("space") {
 		return cli.Usagef("pass either --space or --db")
 	}
-	if ex.client, err = dial(ctx, ex.App); err != nil {
+	if ex.client, err = ex.Connect(ctx); err != nil {
 		return err
 	}
 	defer ex.client.Close()

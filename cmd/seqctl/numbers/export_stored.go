@@ -24,7 +24,7 @@ import (
 // that have no stored record in the exported spaces, which is above 0 after a restore with a margin.
 func (ex *exporting) eachStored(ctx context.Context, visit func(backup.Counter) error) (floor terms.Seq, err error) {
 	a := ex.App
-	before, err := operations.AllSets(ctx, a, "")
+	before, err := operations.AllSets(ctx, a)
 	if err != nil {
 		return 0, err
 	}
@@ -45,7 +45,7 @@ func (ex *exporting) eachStored(ctx context.Context, visit func(backup.Counter) 
 			}
 		}
 	}
-	after, err := operations.AllSets(ctx, a, "")
+	after, err := operations.AllSets(ctx, a)
 	if err != nil {
 		return 0, err
 	}

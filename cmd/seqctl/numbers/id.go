@@ -111,7 +111,7 @@ func newIDs(ctx context.Context, a *app.App, kind idkinds.Kind, f *idFlags, n in
 	}
 	defer g.Close()
 	t := newIDTable()
-	defer func() { a.PrintTable(t.Table) }()
+	defer a.PrintTable(t)
 	for range n {
 		id, err := g.Next(ctx, message)
 		if err != nil {
@@ -146,7 +146,7 @@ func idParseCommand(a *app.App) *cobra.Command {
 			if err := printID(a, t, kind, args[1]); err != nil {
 				return err
 			}
-			a.PrintTable(t.Table)
+			a.PrintTable(t)
 			return nil
 		},
 	}
@@ -159,13 +159,11 @@ func idFailed(err error) error {
 	return app.Failed(err)
 }
 
-type idTable struct{ *app.Table }
-
-func newIDTable() idTable {
-	return idTable{app.NewTable("ID", "?TIME", "?WORKER", "?NODE", "?SEQUENCE", "?TYPE", "?CONVERSATION")}
+func newIDTable() *app.Table {
+	return app.NewTable("ID", "?TIME", "?WORKER", "?NODE", "?SEQUENCE", "?TYPE", "?CONVERSATION")
 }
 
-func printID(a *app.App, t idTable, kind idkinds.Kind, text string) error {
+func printID(a *app.App, t *app.Table, kind idkinds.Kind, text string) error {
 	id, err := kind.Parse(text)
 	if err != nil {
 		return cli.Usage(err)

@@ -155,7 +155,7 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 			return im.readFile(in, inputName(args[0]), visit)
 		}
 	}
-	cl, err := dial(ctx, im.App)
+	cl, err := im.Connect(ctx)
 	if err != nil {
 		return err
 	}
@@ -198,7 +198,7 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 		return fmt.Errorf("nothing was imported: %w", app.OneLine(err))
 	}
 	im.warnOfCutover(ctx)
-	if !im.dry && !slices.Contains(args, "-") && app.IsTerminalReader(c.InOrStdin()) {
+	if !im.dry && !slices.Contains(args, "-") && cli.IsTerminal(c.InOrStdin()) {
 		if err := im.Confirm(c, im.yes, fmt.Sprintf("import %d counters, which cannot be lowered again", im.spool.Count-im.repeated)); err != nil {
 			return err
 		}
@@ -289,7 +289,7 @@ func (im *importing) reject(row counterfile.Row, why error) {
 		why = fmt.Errorf("line %d: %w", row.Line, why)
 	}
 	im.firstRejection = cmp.Or(im.firstRejection, why)
-	im.raiser.reject("%v", why)
+	im.raiser.reject(why)
 }
 
 func (im *importing) describe(source string) {

@@ -2,14 +2,12 @@ package numbers
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"os"
 
 	"github.com/spf13/cobra"
 
-	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/counterfile"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 )
@@ -29,13 +27,6 @@ func inputName(name string) string {
 		return "standard input"
 	}
 	return app.KeyText(name)
-}
-
-// dial connects to the cluster. --timeout bounds only the connection.
-func dial(ctx context.Context, a *app.App) (*client.Client, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-	defer cancel()
-	return a.Dial(ctx)
 }
 
 func warn(a *app.App, format string, args ...any) {

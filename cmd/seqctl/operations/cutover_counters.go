@@ -16,9 +16,7 @@ type clusterCounters struct {
 }
 
 func dialCounters(ctx context.Context, a *app.App) (clusterCounters, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-	defer cancel()
-	cl, err := a.Dial(ctx)
+	cl, err := a.Connect(ctx)
 	return clusterCounters{cl, jumps.NewJob(jumps.Cutover, "counters copied from Redis")}, err
 }
 

@@ -19,10 +19,10 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// AllSets returns the status of all Sets, or of the named one. It waits until each Set is
-// bootstrapped and has a leader, because its status is incomplete before then.
-func AllSets(ctx context.Context, a *app.App, only string) ([]answers.Set, error) {
-	found, err := allsets.AwaitLeaders(ctx, a, only)
+// AllSets returns the status of all Sets. It waits until each Set is bootstrapped and has a leader,
+// because its status is incomplete before then.
+func AllSets(ctx context.Context, a *app.App) ([]answers.Set, error) {
+	found, err := allsets.AwaitLeaders(ctx, a, "")
 	if err != nil {
 		return nil, err
 	}

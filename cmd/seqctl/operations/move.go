@@ -366,12 +366,7 @@ A migration to a destroyed Set stays "aborting", because the target cannot confi
 		Example: `  seqctl set abort 3
   seqctl set abort 3 --target-lost
   seqctl set abort 3 --yes --output json`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return cli.Usagef("want the id of one move: see seqctl set status")
-			}
-			return nil
-		},
+		Args: app.One("the id of one move: see seqctl set status"),
 		RunE: func(c *cobra.Command, args []string) error {
 			id, err := moveID(args[0])
 			if err != nil {

@@ -16,7 +16,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/router"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -56,18 +55,6 @@ func spaceOf(s terms.Space) spaceJSON {
 	return j
 }
 
-// routesOf returns the cluster's route table, whatever --space names.
-func routesOf(ctx context.Context, a *app.App) (*router.Table, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-	defer cancel()
-	cl, err := a.Dial(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer cl.Close()
-	return cl.Routes(), nil
-}
-
 // AddSpace adds a space and waits until it can be used. A restore may add one that is already dropped.
 func AddSpace(ctx context.Context, a *app.App, s terms.Space) error {
 	_, err := addSpace(ctx, a, s)
@@ -93,7 +80,7 @@ func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.S
 	interrupted := app.Interruption(app.AdminCall{Interrupted: "the switch continues: run the command again to wait for it to finish"})
 	for err == nil {
 		var all []answers.Set
-		if all, err = AllSets(ctx, a, ""); err != nil {
+		if all, err = AllSets(ctx, a); err != nil {
 			if ctx.Err() != nil { // The error of AllSets would say that nothing was changed.
 				return s, interrupted
 			}
@@ -128,7 +115,7 @@ func changeSpace(ctx context.Context, a *app.App, to *seqpb.Space, setting strin
 // UpgradedSets returns all Sets, unless one of them is below state.MinVersion. Older servers ignore the fields
 // that they do not know: they would add a dropped space as a live one, whose numbers start again.
 func UpgradedSets(ctx context.Context, a *app.App) ([]answers.Set, error) {
-	all, err := AllSets(ctx, a, "")
+	all, err := AllSets(ctx, a)
 	if err != nil {
 		return nil, err
 	}

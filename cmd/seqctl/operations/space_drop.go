@@ -113,7 +113,7 @@ func checkDrop(ctx context.Context, a *app.App, name string) (terms.Space, error
 // confirm makes the checks that protect the operator from a mistake, and returns the number of keys.
 func (d *spaceDropping) confirm(c *cobra.Command, space terms.Space) (*uint64, error) {
 	ctx := c.Context()
-	all, err := AllSets(ctx, d.App, "")
+	all, err := AllSets(ctx, d.App)
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +129,7 @@ func (d *spaceDropping) confirm(c *cobra.Command, space terms.Space) (*uint64, e
 	if err := d.checkUnused(ctx, space.Name); err != nil {
 		return nil, err
 	}
-	if all, err = AllSets(ctx, d.App, ""); err != nil { // CountKeys has waited for newer counts.
+	if all, err = AllSets(ctx, d.App); err != nil { // CountKeys has waited for newer counts.
 		return nil, err
 	}
 	if err := checkRoomToDrop(all, space); err != nil {
@@ -145,7 +145,7 @@ func (d *spaceDropping) checkUnused(ctx context.Context, name string) error {
 	if d.force {
 		return nil
 	}
-	all, err := AllSets(ctx, d.App, "")
+	all, err := AllSets(ctx, d.App)
 	if err != nil {
 		return err
 	}
@@ -275,17 +275,14 @@ func (d *spaceDropping) awaitDeletion(ctx context.Context, space terms.Space) er
 	defer shown.End()
 	var most uint64
 	for {
-		view, err := allsets.AwaitLeaders(ctx, d.App, "")
-		if err == nil && len(view.Down) > 0 {
-			err = app.OneLine(brief.Errors(view.Down))
-		}
+		all, err := AllSets(ctx, d.App)
 		if ctx.Err() != nil {
 			return errors.New("interrupted")
 		}
 		if err != nil {
 			return err
 		}
-		counts, uncounted := sumKeys(view.Ready, []terms.Space{space})
+		counts, uncounted := sumKeys(all, []terms.Space{space})
 		left := counts[space.Name]
 		if uncounted == nil && left == 0 {
 			return nil
@@ -293,7 +290,7 @@ func (d *spaceDropping) awaitDeletion(ctx context.Context, space terms.Space) er
 		line := "counting the records that are left"
 		if uncounted == nil {
 			most, line = max(most, left), fmt.Sprintf("%d stored records left", left)
-			why := whyDeletionWaits(view.Ready, space)
+			why := whyDeletionWaits(all, space)
 			if shown.Warn(why); why != "" {
 				line += "; " + why
 			}

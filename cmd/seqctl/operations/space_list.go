@@ -40,7 +40,7 @@ for each million keys of a Set.`,
 }
 
 func listSpaces(ctx context.Context, a *app.App) error {
-	routes, err := routesOf(ctx, a)
+	routes, err := a.Routes(ctx)
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ type nodeVersion struct {
 	ID   string `json:"id"`
 	Tier string `json:"tier"`
 	Set  string `json:"set"`
-	// Version is empty for a node that is unreachable or too old to report it.
+	// Version is empty for a node that is unreachable.
 	Version        string `json:"version"`
 	ClusterVersion uint32 `json:"cluster_version"`
 }

@@ -17,7 +17,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func (r *restoring) advanceAll(ctx context.Context, cl *client.Client) error {
+func (r *restoring) advanceAll(ctx context.Context) error {
+	cl, err := r.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
 	job := jumps.NewJob(jumps.Restore, fmt.Sprintf("%d counters as of %s, with a margin of %d%s",
 		r.Keys, r.made.Format(time.RFC3339), r.Margin, r.counters.Exception()))
 	advance := func(what string, total uint64, queue func(*numbers.Raiser) error) (numbers.ImportJSON, error) {
@@ -30,7 +35,6 @@ func (r *restoring) advanceAll(ctx context.Context, cl *client.Client) error {
 		}
 		return counts, err
 	}
-	var err error
 	r.ImportJSON, err = advance("restore", r.Keys, func(to *numbers.Raiser) error {
 		for _, file := range r.files {
 			if err := r.advanceFromFile(ctx, to, file); err != nil {

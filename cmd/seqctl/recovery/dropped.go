@@ -97,7 +97,6 @@ func (r *restoring) firstSet() *answers.Set { return &r.sets[len(r.sets)-1] }
 
 // checkDrops finds the live spaces to drop. It refuses, before anything has changed, if that would fail.
 func (r *restoring) checkDrops(table *client.Table) error {
-	closesASet := r.close || slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Closed != "" })
 	for _, name := range r.plan.Dropped() {
 		space, exists := table.Space(name)
 		elsewhere := slices.ContainsFunc(table.Map.Entries, func(e sets.Entry) bool {
@@ -105,7 +104,7 @@ func (r *restoring) checkDrops(table *client.Table) error {
 		})
 		switch {
 		case slices.Contains(r.firstSet().Said.GetDroppedSpaces(), name):
-		case elsewhere && closesASet:
+		case elsewhere && r.reopens():
 			return fmt.Errorf("space %s is dropped in the backup, but this cluster has it in several Sets, and no "+
 				"keys move while a Set is closed: nothing was changed: drop it first, or restore into a new cluster", name)
 		case exists:

@@ -71,7 +71,7 @@ start at 1. It refuses if the Set has counters, or if its leader finds backups.`
 
 // openAsNew succeeds for a cluster that is open already, so that a job can repeat it.
 func openAsNew(a *app.App, c *cobra.Command, yes bool) error {
-	list, err := operations.AllSets(c.Context(), a, "")
+	list, err := operations.AllSets(c.Context(), a)
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func openAsNew(a *app.App, c *cobra.Command, yes bool) error {
 
 func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, yes bool) error {
 	ctx := c.Context()
-	list, err := operations.AllSets(ctx, a, "")
+	list, err := operations.AllSets(ctx, a)
 	if err != nil {
 		return err
 	}

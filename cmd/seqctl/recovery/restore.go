@@ -161,11 +161,8 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	if err := r.checkSetsTakeTables(); err != nil {
 		return err
 	}
-	var table *client.Table
-	if err := r.withClient(ctx, func(cl *client.Client) error {
-		table = cl.Routes()
-		return nil
-	}); err != nil {
+	table, err := r.Routes(ctx)
+	if err != nil {
 		return err
 	}
 	r.clusterID = table.ClusterID
@@ -265,17 +262,6 @@ func (r *restoring) add(c *copies.Copy) {
 	}
 }
 
-func (r *restoring) withClient(ctx context.Context, use func(*client.Client) error) error {
-	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
-	defer cancel()
-	cl, err := r.Dial(ctx)
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
-	return use(cl)
-}
-
 func (r *restoring) load(ctx context.Context, spaces []terms.Space) error {
 	if err := r.dropSpaces(ctx); err != nil {
 		return err
@@ -283,7 +269,7 @@ func (r *restoring) load(ctx context.Context, spaces []terms.Space) error {
 	if err := r.addSpaces(ctx, spaces); err != nil {
 		return err
 	}
-	if err := r.withClient(ctx, func(cl *client.Client) error { return r.advanceAll(ctx, cl) }); err != nil {
+	if err := r.advanceAll(ctx); err != nil {
 		return err
 	}
 	return r.resumeCutover(ctx)

@@ -20,12 +20,7 @@ import (
 func Routes(ctx context.Context, a *app.App) (*client.Table, error) {
 	ctx, cancel := context.WithTimeout(ctx, min(a.Timeout, SetTimeout(a)))
 	defer cancel()
-	cl, err := a.Dial(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer cl.Close()
-	return cl.Routes(), nil
+	return a.Routes(ctx)
 }
 
 // AskStores directly queries the stores listed in the server's route table. It returns nil if it cannot
