@@ -18,7 +18,7 @@ const movePollInterval = 20 * time.Millisecond
 func (c processes) Move(ctx context.Context, from, to string) error {
 	q := &seqpb.SetMoveRequest{From: from, To: to}
 	for _, r := range c.half {
-		q.Ranges = append(q.Ranges, &seqpb.Range{Space: uint32(r.Space), Lo: uint64(r.Lo), Last: uint64(r.Last)})
+		q.Ranges = append(q.Ranges, r.Message())
 	}
 	var m *seqpb.MoveStatus
 	if err := c.askAny(ctx, slices.Concat(c.p.Stores, c.p.Allocs), func(conn *rpc.AdminConn) error {

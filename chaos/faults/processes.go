@@ -46,11 +46,9 @@ func names(ps []*cluster.Process) (out []string) {
 }
 
 func (c processes) with(node string, do func(*cluster.Process) error) error {
-	for _, ps := range [][]*cluster.Process{c.p.Allocs, c.p.Stores} {
-		for _, p := range ps {
-			if p.ID == node {
-				return do(p)
-			}
+	for _, p := range slices.Concat(c.p.Allocs, c.p.Stores) {
+		if p.ID == node {
+			return do(p)
 		}
 	}
 	return fmt.Errorf("no node %q", node)

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,12 +46,8 @@ type run struct {
 // Run injects faults until the context is done, and leaves no fault active when it returns. Every
 // kind is injected once before any kind is repeated.
 func Run(ctx context.Context, cfg Config, c Cluster, rec *history.Recorder) error {
-	if cfg.Calm == 0 {
-		cfg.Calm = 2 * time.Second
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
+	cfg.Calm = cmp.Or(cfg.Calm, 2*time.Second)
+	cfg.Logger = cmp.Or(cfg.Logger, zap.NewNop())
 	machines, _ := c.(Machines)
 	plain := slices.DeleteFunc(slices.Clone(cfg.Names), func(name string) bool { return machines != nil && NeedsMachines(name) })
 	if _, skipped, err := Plan(plain, len(c.Sets())); err != nil || len(skipped) > 0 {

@@ -1,10 +1,12 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -44,22 +46,11 @@ func (c Config) filled() (Config, error) {
 	if len(c.Keys) == 0 {
 		return c, errors.New("load: no keys to work on")
 	}
-	if c.Clients == 0 {
-		c.Clients = 8
-	}
-	if c.Timeout == 0 {
-		c.Timeout = 5 * time.Second
-	}
-	if c.Mix == (Mix{}) {
-		c.Mix = Mix{12, 2, 1, 3}
-	}
-	if c.NMax == 0 {
-		c.NMax = 50
-	}
-	if c.ManyMax == 0 {
-		c.ManyMax = 8
-	}
-	c.ManyMax = min(c.ManyMax, len(c.Keys))
+	c.Clients = cmp.Or(c.Clients, 8)
+	c.Timeout = cmp.Or(c.Timeout, 5*time.Second)
+	c.Mix = cmp.Or(c.Mix, Mix{12, 2, 1, 3})
+	c.NMax = cmp.Or(c.NMax, 50)
+	c.ManyMax = min(cmp.Or(c.ManyMax, 8), len(c.Keys))
 	return c, nil
 }
 
@@ -154,10 +145,8 @@ func (w *worker) key() string {
 func (w *worker) distinctKeys() []string {
 	n := 1 + w.rng.IntN(w.cfg.ManyMax)
 	keys := make([]string, 0, n)
-	seen := map[string]bool{}
 	for tries := 0; len(keys) < n && tries < 4*n; tries++ {
-		if k := w.key(); !seen[k] {
-			seen[k] = true
+		if k := w.key(); !slices.Contains(keys, k) {
 			keys = append(keys, k)
 		}
 	}

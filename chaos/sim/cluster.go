@@ -73,7 +73,6 @@ type Cluster struct {
 
 // allocHost is a machine with shared memory, on which an AllocSvr may run.
 type allocHost struct {
-	id     string
 	set    *simSet
 	clock  *skewedClock
 	region *region.Heap
@@ -123,7 +122,7 @@ func newCluster(opt Options) *Cluster {
 			c.stores[id].clock.ahead = wall.Between(0, wallSkewMax)
 		}
 		for _, id := range set.allocs {
-			c.allocs[id] = &allocHost{id: id, set: set, ended: closedChan(), clock: clock()}
+			c.allocs[id] = &allocHost{set: set, ended: closedChan(), clock: clock()}
 		}
 	}
 	c.drawSpeeds()

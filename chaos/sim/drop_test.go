@@ -48,7 +48,7 @@ func tuneDrop(o *Options) {
 // startDrop adds the space and starts the load. With spread, the second Set gets half of the space.
 func (p *play) startDrop(spread bool) *dropPlay {
 	add := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: doomed.Name, Kind: doomed.Kind.String()}}
-	p.must(p.putSpace(add, nil), "the space was not added")
+	p.must(p.putSpace(add), "the space was not added")
 	if spread {
 		half := sets.Whole(doomed)
 		half.Lo = 1 << 63
@@ -357,7 +357,7 @@ func TestDropWaitsForReservedNumbers(t *testing.T) {
 func TestCallsThatWaitAtANodeLearnOfADrop(t *testing.T) {
 	t.Parallel()
 	scenario := trap{tune: oneSection, play: func(p *play) {
-		p.must(p.putSpace(&seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: doomed.Name, Kind: "name"}}, nil), "not added")
+		p.must(p.putSpace(&seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: doomed.Name, Kind: "name"}}), "not added")
 		p.must(p.switchSpace(doomed.Name, true, nil), "not switched")
 		time.Sleep(time.Second)
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)

@@ -30,7 +30,7 @@ func (c *Cluster) addExactSpace() {
 	c.recorder.Exact(exactSpace.Name)
 	q := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: exactSpace.Name, Kind: exactSpace.Kind.String(), Exact: true}}
 	for range operatorTries {
-		if c.putSpace(q, nil) {
+		if c.putSpace(q) {
 			return
 		}
 	}
@@ -38,8 +38,8 @@ func (c *Cluster) addExactSpace() {
 }
 
 // putSpace creates a space, and reports whether the leader confirmed the request.
-func (c *Cluster) putSpace(q *seqpb.SpaceAddRequest, stop <-chan struct{}) (done bool) {
-	c.operateAt(c.sets[0], stop, func(ctx context.Context, addr string, op *network.Process) bool {
+func (c *Cluster) putSpace(q *seqpb.SpaceAddRequest) (done bool) {
+	c.operateAt(c.sets[0], nil, func(ctx context.Context, addr string, op *network.Process) bool {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		rep, err := network.SetAdminConn(c.net.Dial(op, addr)).SpaceAdd(ctx, q)

@@ -179,10 +179,7 @@ func (m *monitor) issue(key string, s span) {
 		m.violationLocked("duplicate: %s issued %d..%d of %s, %s had issued %d..%d",
 			s.by, s.first, s.last, key, spans[at].by, spans[at].first, spans[at].last)
 	}
-	spans = append(spans, span{})
-	copy(spans[at+1:], spans[at:])
-	spans[at] = s
-	m.issued[key] = spans
+	m.issued[key] = slices.Insert(spans, at, s)
 }
 
 // span is the range first..last of one allocation, and the node that issued it.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -30,12 +31,7 @@ func (c *Cluster) operateAt(set *simSet, stop <-chan struct{}, try func(ctx cont
 		if l := c.leaderOf(set); l != "" && try(ctx, rpcAddr(l), op) {
 			return
 		}
-		pause := time.NewTimer(100 * time.Millisecond)
-		select {
-		case <-pause.C:
-		case <-ctx.Done():
-		}
-		pause.Stop()
+		notify.Pause(ctx, 100*time.Millisecond)
 	}
 }
 

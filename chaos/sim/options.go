@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
@@ -92,17 +93,7 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	set := func(v *int, d int) {
-		if *v == 0 {
-			*v = d
-		}
-		*v = max(*v, 0)
-	}
-	setTime := func(v *time.Duration, d time.Duration) {
-		if *v == 0 {
-			*v = d
-		}
-	}
+	set := func(v *int, d int) { *v = max(cmp.Or(*v, d), 0) }
 	set(&o.Sets, 1)
 	set(&o.Stores, 3)
 	set(&o.Allocs, 3)
@@ -110,26 +101,18 @@ func (o Options) withDefaults() Options {
 	set(&o.Clients, 4)
 	set(&o.UIDs, 12)
 	set(&o.Names, 4)
-	if o.Sections == 0 {
-		o.Sections = 8
-	}
-	if o.Step == 0 {
-		o.Step = 40
-	}
-	if o.Weather == (network.Weather{}) {
-		o.Weather = network.Rough()
-	}
+	o.Sections = cmp.Or(o.Sections, 8)
+	o.Step = cmp.Or(o.Step, 40)
+	o.Weather = cmp.Or(o.Weather, network.Rough())
 	set(&o.PartKeys, 4)
-	setTime(&o.FreezeTimeout, 3*time.Second)
-	setTime(&o.TTL, 2*time.Second)
-	setTime(&o.Duration, time.Minute)
-	setTime(&o.GapMin, 200*time.Millisecond)
-	setTime(&o.GapMax, 2*time.Second)
-	setTime(&o.CallTimeout, 2*time.Second)
-	if o.Rate == 0 {
-		o.Rate = 20
-	}
-	setTime(&o.Patience, 15*time.Second)
+	o.FreezeTimeout = cmp.Or(o.FreezeTimeout, 3*time.Second)
+	o.TTL = cmp.Or(o.TTL, 2*time.Second)
+	o.Duration = cmp.Or(o.Duration, time.Minute)
+	o.GapMin = cmp.Or(o.GapMin, 200*time.Millisecond)
+	o.GapMax = cmp.Or(o.GapMax, 2*time.Second)
+	o.CallTimeout = cmp.Or(o.CallTimeout, 2*time.Second)
+	o.Rate = cmp.Or(o.Rate, 20)
+	o.Patience = cmp.Or(o.Patience, 15*time.Second)
 	return o
 }
 

@@ -177,7 +177,7 @@ func (c *Cluster) planMigration(slice sets.Range) (from, to string, ranges []set
 func (c *Cluster) migrate(from, to string, ranges []sets.Range, abort time.Duration, stop <-chan struct{}) {
 	q := &seqpb.SetMoveRequest{From: from, To: to}
 	for _, r := range ranges {
-		q.Ranges = append(q.Ranges, &seqpb.Range{Space: uint32(r.Space), Lo: uint64(r.Lo), Last: uint64(r.Last)})
+		q.Ranges = append(q.Ranges, r.Message())
 	}
 	begun := time.Now()
 	c.operateAt(c.sets[0], stop, func(ctx context.Context, addr string, op *network.Process) bool {

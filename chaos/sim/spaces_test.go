@@ -35,7 +35,7 @@ func aheadOfOwner(t *testing.T, f func(ctx context.Context, cl *client.Client, o
 			}
 			return network.Verdict{Exact: true}
 		})
-		p.must(p.putSpace(&seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: newSpace, Kind: "name"}}, nil), "the space was not added")
+		p.must(p.putSpace(&seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: newSpace, Kind: "name"}}), "the space was not added")
 		time.Sleep(100 * time.Millisecond) // The other node hears of it.
 
 		ctx, cancel := context.WithTimeout(p.t.Context(), 5*time.Second)

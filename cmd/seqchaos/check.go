@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/chaos/history"
@@ -71,13 +70,8 @@ func validOutput(output string) error {
 	return nil
 }
 
-func terminal(w io.Writer) bool {
-	f, ok := w.(interface{ Fd() uintptr })
-	return ok && term.IsTerminal(int(f.Fd()))
-}
-
 func show(w io.Writer, r *check.Report, output string) error {
-	if output == "json" || output == "" && !terminal(w) {
+	if output == "json" || output == "" && !cli.IsTerminal(w) {
 		return r.WriteJSON(w)
 	}
 	return table(w, r)
@@ -105,7 +99,7 @@ func table(w io.Writer, r *check.Report) error {
 	row := func(name string, value any) { fmt.Fprintf(w, "%-22s %v\n", name, value) }
 	row("seed", r.Seed)
 	row("operations", fmt.Sprintf("%d on %d keys, %d numbers allocated, %d failed, %d unknown", r.Operations, r.Keys, r.Allocated, r.Failed, r.Unknown))
-	for _, name := range sorted(r.Faults) {
+	for _, name := range slices.Sorted(maps.Keys(r.Faults)) {
 		longest := ""
 		if ms, ok := r.MaxUnavailableMS[name]; ok {
 			longest = fmt.Sprintf(", longest unserved %v", time.Duration(ms)*time.Millisecond)
@@ -136,13 +130,4 @@ func table(w io.Writer, r *check.Report) error {
 	}
 	_, err := fmt.Fprintln(w, verdict)
 	return err
-}
-
-func sorted[V any](m map[string]V) []string {
-	var out []string
-	for k := range m {
-		out = append(out, k)
-	}
-	slices.Sort(out)
-	return out
 }

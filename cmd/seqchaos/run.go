@@ -80,13 +80,13 @@ func drive(c *cobra.Command) {
 
 func (f *runFlags) check() (err error) {
 	for _, n := range []struct {
-		name            string
-		value, min, max int
+		name       string
+		value, max int
 	}{
-		{"stores", f.stores, 1, 9}, {"allocs", f.allocs, 1, 64}, {"sets", f.sets, 1, 64}, {"clients", f.clients, 1, 1000}, {"keys", f.keys, 1, 1_000_000},
+		{"stores", f.stores, 9}, {"allocs", f.allocs, 64}, {"sets", f.sets, 64}, {"clients", f.clients, 1000}, {"keys", f.keys, 1_000_000},
 	} {
-		if n.value < n.min || n.value > n.max {
-			return cli.Usagef("--%s %d: want %d to %d", n.name, n.value, n.min, n.max)
+		if n.value < 1 || n.value > n.max {
+			return cli.Usagef("--%s %d: want 1 to %d", n.name, n.value, n.max)
 		}
 	}
 	switch {

@@ -6,10 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sort"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -120,22 +121,12 @@ func (l *execution) exited() bool {
 }
 
 func (m *Process) writeConfig() error {
-	s := map[string]string{}
-	for k, v := range m.settings {
-		s[k] = v
-	}
+	s := maps.Clone(m.settings)
 	if m.opts.Settings != nil {
-		for k, v := range m.opts.Settings(m.ID) {
-			s[k] = v
-		}
+		maps.Copy(s, m.opts.Settings(m.ID))
 	}
-	var keys []string
-	for k := range s {
-		keys = append(keys, k)
-	}
-	sort.Strings(keys)
 	var b strings.Builder
-	for _, k := range keys {
+	for _, k := range slices.Sorted(maps.Keys(s)) {
 		fmt.Fprintf(&b, "%s: %s\n", k, s[k])
 	}
 	if err := os.MkdirAll(filepath.Dir(m.configPath), 0o755); err != nil {

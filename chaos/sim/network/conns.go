@@ -178,10 +178,6 @@ func (c AdminConn) Undrain(ctx context.Context, q *seqpb.DrainRequest) (*seqpb.U
 	return unary(ctx, conn(c), "Undrain", seqpb.Admin.Undrain, q)
 }
 
-func (c AdminConn) Rebalance(ctx context.Context, q *seqpb.RebalanceRequest) (*seqpb.RebalanceReply, error) {
-	return unary(ctx, conn(c), "Rebalance", seqpb.Admin.Rebalance, q)
-}
-
 func (c AdminConn) AddStore(ctx context.Context, q *seqpb.AddStoreRequest) (*seqpb.StoreChangeReply, error) {
 	return unary(ctx, conn(c), "AddStore", seqpb.Admin.AddStore, q)
 }

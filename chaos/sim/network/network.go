@@ -112,7 +112,6 @@ type Answerer interface{ Leaves(reply *Message) }
 
 // host is a machine on the network. It outlives its processes.
 type host struct {
-	name string
 	proc *Process
 	// The resumed channel is non-nil while the host is paused, and is closed when the host resumes.
 	resumed chan struct{}
@@ -167,7 +166,7 @@ func hostOf(addr string) string {
 func (n *Network) hostLocked(name string) *host {
 	h := n.hosts[name]
 	if h == nil {
-		h = &host{name: name}
+		h = &host{}
 		n.hosts[name] = h
 	}
 	return h
@@ -332,11 +331,7 @@ func (n *Network) spawn(f func()) bool {
 	if n.closed {
 		return false
 	}
-	n.flights.Add(1)
-	go func() {
-		defer n.flights.Done()
-		f()
-	}()
+	n.flights.Go(f)
 	return true
 }
 

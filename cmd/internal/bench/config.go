@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"crypto/tls"
 	"math"
 	"net"
@@ -142,9 +143,7 @@ func (c *config) checkServers() error {
 		if c.target == targetHTTP {
 			c.server = defaultHTTP
 		} else if c.target != targetRedis {
-			if c.server = serverFromEnvironment(); c.server == "" {
-				c.server = defaultServer
-			}
+			c.server = cmp.Or(serverFromEnvironment(), defaultServer)
 		}
 	}
 	c.servers = nil

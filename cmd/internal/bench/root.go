@@ -117,8 +117,7 @@ Exit status: 0 done, 1 failed or wrong numbers seen, 2 wrong usage.`,
 
 // flagError rewrites pflag's errors, which name Go functions, to state the expected value.
 func flagError(c *cobra.Command, err error) error {
-	var value *pflag.InvalidValueError
-	if errors.As(err, &value) {
+	if value, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		f := value.GetFlag()
 		want := map[string]string{"duration": "a duration like 5s or 300ms", "bool": "true or false", "float64": "a number"}[f.Value.Type()]
 		if want == "" {
