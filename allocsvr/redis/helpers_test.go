@@ -1,10 +1,14 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
+	"iter"
+	"math"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -12,7 +16,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 	"go.uber.org/goleak"
 
-	"github.com/seqsvr/seqsvr/allocsvr"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -23,12 +27,14 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // counters is a fake AllocSvr that owns all names and the uids below 1000.
 type counters struct {
+	dispatch.Local // nil: Redis commands use no other operations
+
 	mu      sync.Mutex
 	last    map[terms.Key]terms.Seq
 	entered chan struct{}
 	block   chan struct{}
-	runs    []int // batch size of each AllocReady call
-	late    []int // batch size of each AllocEach call
+	runs    []int // batch size of each Alloc call that must not block
+	late    []int // batch size of each Alloc call that may block
 }
 
 func newCounters() *counters {
@@ -37,151 +43,153 @@ func newCounters() *counters {
 
 func (l *counters) owns(k terms.Key) bool { return k.Space != 1 || k.Hi < 1000 }
 
-func (l *counters) AllocReady(asks []allocsvr.Ask) (waiting int) {
-	l.mu.Lock()
-	l.runs = append(l.runs, len(asks))
-	l.mu.Unlock()
-	for i := range asks {
-		a := &asks[i]
-		if a.Result, a.Err = (allocsvr.Result{}), allocsvr.ErrWouldWait; l.waits(a.Key) {
-			waiting++
-			continue
-		}
-		a.Result, a.Err = l.one(context.Background(), a.Key, a.N)
+func (l *counters) Alloc(r *dispatch.Request) error {
+	items := slices.Collect(pendingItems(r))
+	if len(items) == 0 {
+		return nil
 	}
-	return waiting
+	ctx, batches := context.Background(), &l.runs
+	if r.CanWait() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(r.Context(), r.Timeout)
+		defer cancel()
+		batches = &l.late
+	}
+	l.mu.Lock()
+	*batches = append(*batches, len(items))
+	l.mu.Unlock()
+	for _, it := range items {
+		if r.CanWait() || !l.waits(it.Key) {
+			var err error
+			it.Value, err = l.one(ctx, it.Key, it.N)
+			it.Finish(err)
+		}
+	}
+	return nil
+}
+
+func pendingItems(r *dispatch.Request) iter.Seq[*dispatch.Item] {
+	return func(yield func(*dispatch.Item) bool) {
+		for i := range r.Items {
+			if it := &r.Items[i]; it.Pending() && !yield(it) {
+				return
+			}
+		}
+	}
 }
 
 // Requests for uids 600 to 699 always block.
 func (l *counters) waits(k terms.Key) bool { return k.Space == 1 && k.Hi/100 == 6 }
 
-func (l *counters) AllocEach(ctx context.Context, asks []allocsvr.Ask, wait time.Duration) {
-	l.mu.Lock()
-	l.late = append(l.late, len(asks))
-	l.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
-	for i := range asks {
-		asks[i].Result, asks[i].Err = l.one(ctx, asks[i].Key, asks[i].N)
-	}
-}
-
-func (l *counters) one(ctx context.Context, k terms.Key, n uint32) (allocsvr.Result, error) {
+func (l *counters) one(ctx context.Context, k terms.Key, n uint32) (terms.Seq, error) {
 	switch {
 	case k.Space == 1 && k.Hi == 666:
-		return allocsvr.Result{}, status.Refusef(seqpb.Code_CODE_BUSY, "too many\r\n+requests")
+		return 0, status.Refusef(seqpb.Code_CODE_BUSY, "too many\r\n+requests")
 	case k.Space == 1 && k.Hi == 667:
 		close(l.entered)
 		select {
 		case <-l.block:
 		case <-ctx.Done():
-			return allocsvr.Result{}, ctx.Err()
+			return 0, ctx.Err()
 		}
 	case n > 1_000_000:
-		return allocsvr.Result{}, status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "count %d is outside [1, 1000000]", n)
+		return 0, status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "count %d is outside [1, 1000000]", n)
 	case !l.owns(k):
-		return allocsvr.Result{}, status.Refusef(seqpb.Code_CODE_NOT_OWNER, "not here")
+		return 0, status.Refusef(seqpb.Code_CODE_NOT_OWNER, "not here")
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	first := l.last[k] + 1
 	l.last[k] += terms.Seq(n)
-	return allocsvr.Result{First: first, Count: n}, nil
+	return l.last[k], nil
 }
 
-func (l *counters) CurrentReady(reads []allocsvr.Read) (waiting int) {
-	l.CurrentEach(context.Background(), reads, 0)
-	for i := range reads {
-		if l.waits(reads[i].Key) {
-			reads[i].Err = allocsvr.ErrWouldWait
-			waiting++
-		}
-	}
-	return waiting
-}
-
-func (l *counters) CurrentEach(_ context.Context, reads []allocsvr.Read, _ time.Duration) {
+func (l *counters) Current(r *dispatch.Request) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for i := range reads {
-		r := &reads[i]
-		r.Value, r.Err = 0, nil
-		if !l.owns(r.Key) {
-			r.Err = status.Refusef(seqpb.Code_CODE_NOT_OWNER, "not here")
-			continue
+	for it := range pendingItems(r) {
+		switch {
+		case l.waits(it.Key) && !r.CanWait():
+		case !l.owns(it.Key):
+			it.Finish(status.Refusef(seqpb.Code_CODE_NOT_OWNER, "not here"))
+		default:
+			it.Value, it.Presence = l.last[it.Key], 0
+			it.Finish(nil)
 		}
-		r.Value = l.last[r.Key]
 	}
+	return nil
 }
+
+// Advance leaves the request unanswered, which makes the pipeline forward it.
+func (*counters) Advance(*dispatch.Request) error { return nil }
 
 // fakeForward returns fixed values for keys that belong to other nodes.
-type fakeForward struct{ own *counters }
+type fakeForward struct {
+	dispatch.Remote // nil: Redis commands use no other operations
 
-func (fakeForward) Alloc(_ context.Context, calls []Call) {
-	for i := range calls {
-		if c := &calls[i]; c.Key == "4294967295" {
-			c.Err = status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "no owner")
-		} else {
-			c.Value = 1_000_000 + int64(c.N)
-		}
-	}
+	own *counters
 }
 
-func (f fakeForward) Current(_ context.Context, calls []Call) {
-	for i := range calls {
-		c := &calls[i]
-		if c.Value = 77; f.own == nil {
-			continue
+func (fakeForward) Alloc(_ context.Context, items []*dispatch.Item) error {
+	for _, it := range items {
+		if it.Value, it.Err = 1_000_000+terms.Seq(it.N), nil; it.Text() == "4294967295" {
+			it.Value, it.Err = 0, status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "no owner")
 		}
-		if k := keyOf(c.Space, c.Key); f.own.owns(k) {
+	}
+	return nil
+}
+
+func (f fakeForward) Current(_ context.Context, items []*dispatch.Item) error {
+	for _, it := range items {
+		if it.Value, it.Err = 77, nil; f.own != nil && f.own.owns(it.Key) {
 			f.own.mu.Lock()
-			c.Value = int64(f.own.last[k])
+			it.Value = f.own.last[it.Key]
 			f.own.mu.Unlock()
 		}
 	}
+	return nil
 }
 
-func (f fakeForward) Advance(_ context.Context, to []Advance) {
+// Advance only reads an item whose target value is 0.
+func (f fakeForward) Advance(ctx context.Context, items []*dispatch.Item) error {
+	_ = f.Current(ctx, items)
 	f.own.mu.Lock()
 	defer f.own.mu.Unlock()
-	for i := range to {
-		a := &to[i]
-		k := keyOf(a.Space, a.Key)
-		if k.Hi == 4294967295 {
-			a.Err = status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "no owner")
-			continue
-		}
-		a.Value = int64(f.own.last[k])
-		if a.Raised = a.To > a.Value && !(a.IfNone && a.Value > 0); a.Raised {
-			f.own.last[k], a.Value = terms.Seq(a.To), a.To
+	for _, it := range items {
+		it.Before, it.Presence = it.Value, 0
+		switch last := f.own.last[it.Key]; {
+		case it.To == 0:
+		case it.Key.Hi == 4294967295:
+			it.Before, it.Value, it.Err = 0, 0, status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "no owner")
+		case it.To <= last || it.IfNone && last > 0:
+			it.Before, it.Value = last, last
+		default:
+			f.own.last[it.Key], it.Value = it.To, it.To
 		}
 	}
+	return nil
 }
 
-func keyOf(space, text string) terms.Key {
-	for _, s := range terms.DefaultSpaces() {
-		if s.Name == space {
-			k, err := s.Parse(text)
-			if err != nil {
-				panic(err)
-			}
-			return k
-		}
-	}
-	panic(space)
+// pipelineOf returns a pipeline with no limits on keys or counts.
+func pipelineOf(cfg Config, local dispatch.Local, forward dispatch.Remote) *dispatch.Pipeline {
+	return dispatch.New(dispatch.Config{
+		Local: local, Cutover: forward, Guard: cfg.Guard,
+		MaxKeys: math.MaxInt, MaxCount: math.MaxUint32, MaxWait: cmp.Or(cfg.CallTimeout, 5*time.Second),
+	})
 }
 
 func start(t *testing.T, cfg Config) (*Server, *counters) {
+	t.Helper()
+	l := newCounters()
+	return startWith(t, cfg, l, fakeForward{own: l}), l
+}
+
+func startWith(t *testing.T, cfg Config, local dispatch.Local, forward dispatch.Remote) *Server {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := newCounters()
-	cfg.Local, cfg.Spaces, cfg.Version = l, terms.DefaultSpaces, "test"
-	if cfg.Forward == nil {
-		cfg.Forward = fakeForward{l}
-	}
+	cfg.Pipeline, cfg.Spaces, cfg.Version = pipelineOf(cfg, local, forward), terms.DefaultSpaces, "test"
 	s, err := Serve(ln, cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -191,7 +199,7 @@ func start(t *testing.T, cfg Config) (*Server, *counters) {
 		defer cancel()
 		_ = s.Stop(ctx)
 	})
-	return s, l
+	return s
 }
 
 func newClient(t *testing.T, s *Server, o goredis.Options) *goredis.Client {

@@ -15,8 +15,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/internal/connlimit"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
@@ -50,15 +50,15 @@ type manualStream struct {
 	open bool
 }
 
-func newManualStream(t *testing.T, local Local) *manualStream {
+func newManualStream(t *testing.T, local dispatch.Local) *manualStream {
 	t.Helper()
 	s := &Server{
 		crowd: connlimit.New(connlimit.Limits{All: 1, Strangers: 1}, zap.NewNop()),
 		cfg: Config{
-			Local: local, Forward: fakeForward{}, Spaces: terms.DefaultSpaces, MaxWait: time.Minute, CallTimeout: time.Second, Logger: zap.NewNop(), linger: time.Minute,
+			Spaces: terms.DefaultSpaces, MaxWait: time.Minute, CallTimeout: time.Second, Logger: zap.NewNop(), linger: time.Minute,
 		},
 	}
-	s.cfg.Pipeline = pipelineOf(&s.cfg)
+	s.cfg.Pipeline = pipelineOf(s.cfg, local, fakeForward{})
 	s.serving, s.ctx = t.Context(), t.Context()
 	conn := &scriptedConn{}
 	f := newStream(conn, client{s: s, authed: true, resp: 2})
@@ -120,16 +120,17 @@ type countedForward struct {
 	runs []int
 }
 
-func (f *countedForward) Alloc(ctx context.Context, calls []Call) {
+func (f *countedForward) Alloc(ctx context.Context, items []*dispatch.Item) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.runs = append(f.runs, len(calls))
-	f.fakeForward.Alloc(ctx, calls)
+	f.runs = append(f.runs, len(items))
+	return f.fakeForward.Alloc(ctx, items)
 }
 
 func TestPipelinedCommandsThatBlockOrAreForwardedRunInBatches(t *testing.T) {
 	f := &countedForward{}
-	s, l := start(t, Config{Forward: f})
+	l := newCounters()
+	s := startWith(t, Config{}, l, f)
 	c := raw(t, s)
 	var in, want strings.Builder
 	for i := range 32 {
@@ -363,29 +364,30 @@ func TestShutdownAnswersCommandsQueuedBehindBlockedCommand(t *testing.T) {
 }
 
 // warmLocal is a fake Local that never blocks and allocates no memory.
-type warmLocal struct{ last terms.Seq }
+type warmLocal struct {
+	dispatch.Local
+	last terms.Seq
+}
 
-func (s *warmLocal) AllocReady(asks []allocsvr.Ask) int {
-	for i := range asks {
-		a := &asks[i]
-		a.Result, a.Err = allocsvr.Result{First: s.last + 1, Count: a.N}, nil
-		s.last += terms.Seq(a.N)
+func (s *warmLocal) Alloc(r *dispatch.Request) error   { return s.answer(r, true) }
+func (s *warmLocal) Current(r *dispatch.Request) error { return s.answer(r, false) }
+
+func (s *warmLocal) answer(r *dispatch.Request, allocates bool) error {
+	for i := range r.Items {
+		it := &r.Items[i]
+		if !it.Pending() {
+			continue
+		}
+		if r.CanWait() {
+			panic("it need not wait")
+		}
+		if allocates {
+			s.last += terms.Seq(it.N)
+		}
+		it.Value = s.last
+		it.Finish(nil)
 	}
-	return 0
-}
-
-func (s *warmLocal) CurrentReady(reads []allocsvr.Read) int {
-	for i := range reads {
-		reads[i].Value, reads[i].Err = s.last, nil
-	}
-	return 0
-}
-
-func (s *warmLocal) AllocEach(context.Context, []allocsvr.Ask, time.Duration) {
-	panic("it need not wait")
-}
-func (s *warmLocal) CurrentEach(context.Context, []allocsvr.Read, time.Duration) {
-	panic("it need not wait")
+	return nil
 }
 
 func TestPacketServedFromMemoryNeedsOneWriteAndNoHeapAllocation(t *testing.T) {

@@ -27,10 +27,8 @@ type Node struct {
 
 // Config configures a Server.
 type Config struct {
-	// Pipeline serves the commands. If it is nil, one is built from the Local and Forward fields.
+	// Pipeline serves the commands.
 	Pipeline *dispatch.Pipeline
-	Local    Local
-	Forward  Forward
 	// Spaces returns the cluster's spaces in ID order, or none if they are not known yet.
 	Spaces func() []terms.Space
 	// Databases overrides the default mapping from database numbers to space names.
@@ -112,9 +110,6 @@ func Serve(ln net.Listener, cfg Config) (*Server, error) {
 	cfg.MaxWait = cmp.Or(cfg.MaxWait, 30*time.Second)
 	cfg.linger = cmp.Or(cfg.linger, lingerMax)
 	cfg.Logger = cmp.Or(cfg.Logger, zap.NewNop())
-	if cfg.Pipeline == nil {
-		cfg.Pipeline = pipelineOf(&cfg)
-	}
 	s := &Server{
 		cfg: cfg, ln: ln, accepting: make(chan struct{}),
 		crowd: connlimit.New(connlimit.Limits{All: cfg.MaxConns, Strangers: max(1, cfg.MaxConns/unauthenticatedShare)}, cfg.Logger),

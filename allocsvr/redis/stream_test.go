@@ -113,7 +113,7 @@ func TestListenerMayProvideTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := newCounters()
-	s, err := Serve(tls.NewListener(ln, server), Config{Local: l, Forward: fakeForward{l}, Spaces: terms.DefaultSpaces})
+	s, err := Serve(tls.NewListener(ln, server), Config{Pipeline: pipelineOf(Config{}, l, fakeForward{own: l}), Spaces: terms.DefaultSpaces})
 	if err != nil {
 		t.Fatal(err)
 	}
