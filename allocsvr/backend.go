@@ -101,7 +101,7 @@ func (b backend) Alloc(r *dispatch.Request) error {
 			a.Err = errSkipped
 		}
 	}
-	cold := b.toAwait(r, sv, sv.issuer.AllocReady(asks, nil), func(i int) terms.Key { return asks[i].Key }, func(i int) { asks[i].Fail(errSkipped) })
+	cold := b.toAwait(r, sv, sv.issuer.AllocReady(asks), func(i int) terms.Key { return asks[i].Key }, func(i int) { asks[i].Fail(errSkipped) })
 	var refused error
 	if len(cold) > 0 {
 		refused = awaitStores(r, sv, len(cold), &items[cold[0]])

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/issue"
-	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -16,13 +15,6 @@ type (
 	Result = issue.Result
 	Read   = issue.Read
 )
-
-// Failure is the error for one key of a well-formed request. No number was issued for that key.
-type Failure = status.Failure
-
-// ErrWouldWait is the error that AllocReady and CurrentReady set for a key that cannot be answered
-// without blocking. No number was issued for that key.
-var ErrWouldWait = issue.ErrWouldWait
 
 // Local is the in-process API of a Server. Callers build their keys with terms.Space.
 type Local struct{ s *Server }
@@ -53,21 +45,6 @@ func (l Local) AllocEach(ctx context.Context, asks []Ask, wait time.Duration) {
 	if sv := l.admit(asks); sv != nil {
 		sv.issuer.Alloc(ctx, asks, min(wait, l.s.cfg.MaxWait))
 	}
-}
-
-// AllocReady is the non-blocking form of AllocEach. It sets ErrWouldWait on each Ask that would
-// block, and returns how many there are. No number was issued for those; the caller can pass them
-// to AllocEach in their original order.
-func (l Local) AllocReady(asks []Ask) (waiting int) {
-	sv := l.admit(asks)
-	if sv == nil {
-		return 0
-	}
-	cold := sv.issuer.AllocReady(asks, nil)
-	for _, i := range cold {
-		asks[i].Fail(ErrWouldWait)
-	}
-	return len(cold)
 }
 
 // admit validates the request and sets Err on each invalid Ask. It returns nil if it rejects all of
@@ -107,20 +84,6 @@ func (l Local) CurrentEach(ctx context.Context, reads []Read, wait time.Duration
 	if sv := l.admitReads(reads); sv != nil {
 		sv.issuer.Current(ctx, reads, min(wait, l.s.cfg.MaxWait))
 	}
-}
-
-// CurrentReady is the non-blocking form of CurrentEach. It sets ErrWouldWait on the reads that
-// would block and returns their count.
-func (l Local) CurrentReady(reads []Read) (waiting int) {
-	sv := l.admitReads(reads)
-	if sv == nil {
-		return 0
-	}
-	cold := sv.issuer.ReadReady(reads)
-	for _, i := range cold {
-		reads[i].Err = ErrWouldWait
-	}
-	return len(cold)
 }
 
 func (l Local) admitReads(reads []Read) *serving {

@@ -2,7 +2,7 @@ package allocsvr
 
 import (
 	"context"
-	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -13,12 +13,12 @@ import (
 func TestNonBlockingCallsAnswerOnlyKeysInMemory(t *testing.T) {
 	s := warmServer(t, 1)
 	asks := []Ask{{Key: uid(0), N: 2}, {Key: uid(7), N: 1}, {Key: uid(0), N: 1}, {Key: uid(0), N: 0}, {Key: uid(7), N: 5}}
-	if n := s.Local().AllocReady(asks); n != 2 {
-		t.Errorf("%d would wait", n)
+	issuer := s.Local().admit(asks).issuer
+	if cold := issuer.AllocReady(asks); !slices.Equal(cold, []int{1, 4}) {
+		t.Errorf("%v would wait", cold)
 	}
 	for i, want := range []terms.Seq{2, 0, 4, 0, 0} {
-		a := asks[i]
-		if late := i == 1 || i == 4; a.First != want || errors.Is(a.Err, ErrWouldWait) != late || (a.Err != nil) != (want == 0) {
+		if a := asks[i]; a.First != want || (a.Err != nil) != (a.N == 0) {
 			t.Errorf("ask %d: %+v", i, a)
 		}
 	}
@@ -28,11 +28,11 @@ func TestNonBlockingCallsAnswerOnlyKeysInMemory(t *testing.T) {
 		t.Errorf("in the end: %+v", late)
 	}
 	reads := []Read{{Key: uid(0)}, {Key: uid(8)}, {Key: uid(7)}}
-	if n := s.Local().CurrentReady(reads); n != 1 || reads[0].Value != 4 || !errors.Is(reads[1].Err, ErrWouldWait) || reads[2].Value != 6 {
-		t.Errorf("%d would wait: %+v", n, reads)
+	if cold := issuer.ReadReady(reads); !slices.Equal(cold, []int{1}) || reads[0].Value != 4 || reads[2].Value != 6 {
+		t.Errorf("%v would wait: %+v", cold, reads)
 	}
 	bad := []Read{{Key: uid(0)}, {Key: terms.Key{Space: 99}}}
-	if s.Local().CurrentReady(bad); bad[0].Err == nil || bad[1].Err == nil {
+	if s.Local().CurrentEach(context.Background(), bad, time.Second); bad[0].Err == nil || bad[1].Err == nil {
 		t.Errorf("a space that does not exist: %+v", bad)
 	}
 }
@@ -48,7 +48,7 @@ func TestRepeatedNewKeysGetNumbersInRequestOrder(t *testing.T) {
 			asks = append(asks, Ask{Key: uid(uint64(1000 + k)), N: 1})
 		}
 	}
-	if n := s.Local().AllocReady(asks); n != len(asks) {
+	if n := len(s.Local().admit(asks).issuer.AllocReady(asks)); n != len(asks) {
 		t.Fatalf("%d of %d would wait", n, len(asks))
 	}
 	s.Local().AllocEach(context.Background(), asks, 5*time.Second)
@@ -69,7 +69,7 @@ func TestNonBlockingCallsDoNotAllocateMemory(t *testing.T) {
 		asks[i], reads[i] = Ask{Key: uid(uint64(i)), N: 1}, Read{Key: uid(uint64(i))}
 	}
 	if n := testing.AllocsPerRun(1000, func() {
-		if s.Local().AllocReady(asks) != 0 || s.Local().CurrentReady(reads) != 0 {
+		if len(s.Local().admit(asks).issuer.AllocReady(asks)) != 0 || len(s.Local().admitReads(reads).issuer.ReadReady(reads)) != 0 {
 			t.Fatal("not ready")
 		}
 	}); n != 0 {

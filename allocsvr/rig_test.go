@@ -12,6 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/clock"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -111,7 +112,7 @@ func (n *node) wantNext(t *testing.T, k terms.Key, want terms.Seq) {
 	}
 }
 
-func (n *node) wantFailure(t *testing.T, k terms.Key, code seqpb.Code) *Failure {
+func (n *node) wantFailure(t *testing.T, k terms.Key, code seqpb.Code) *status.Failure {
 	t.Helper()
 	r, err := n.Local().AllocOne(context.Background(), k, 1, nil)
 	f := failureOf(err)
@@ -121,12 +122,12 @@ func (n *node) wantFailure(t *testing.T, k terms.Key, code seqpb.Code) *Failure 
 	return f
 }
 
-func failureOf(err error) *Failure {
-	var f *Failure
+func failureOf(err error) *status.Failure {
+	var f *status.Failure
 	if errors.As(err, &f) {
 		return f
 	}
-	return &Failure{}
+	return &status.Failure{}
 }
 
 // currentOne reads one key, and waits for a starting node as AllocOne does.

@@ -61,12 +61,6 @@ func (s *Server) currentServing() (*serving, error) {
 	return sv, nil
 }
 
-// Patience returns how long a request may wait. This is slightly less than the caller's timeout, so
-// that the caller still receives the error.
-func (s *Server) Patience(timeoutMs uint32) time.Duration {
-	return dispatch.Timeout(timeoutMs, s.cfg.MaxWait)
-}
-
 // PipelineConfig configures a request pipeline that runs on this server. Package node adds
 // forwarding and metrics.
 func (s *Server) PipelineConfig() dispatch.Config {
@@ -84,20 +78,9 @@ func (s *Server) Alloc(ctx context.Context, req *seqpb.AllocRequest) (*seqpb.All
 	return s.seq.Alloc(ctx, req)
 }
 
-// AllocInline is like Alloc, but writes into an empty reply that the caller provides, to avoid heap
-// allocation. It calls the given function to get a context only if the request is slow.
-func (s *Server) AllocInline(req *seqpb.AllocRequest, rep *seqpb.AllocReply, waits func() context.Context) error {
-	return s.seq.AllocInline(nil, req, rep, waits)
-}
-
 // Current implements seqpb.Seq.
 func (s *Server) Current(ctx context.Context, req *seqpb.CurrentRequest) (*seqpb.CurrentReply, error) {
 	return s.seq.Current(ctx, req)
-}
-
-// CurrentInline is like Current, but writes into an empty reply that the caller provides.
-func (s *Server) CurrentInline(req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, waits func() context.Context) error {
-	return s.seq.CurrentInline(nil, req, rep, waits)
 }
 
 // Advance is an in-process request to advance one key, together with its result.
@@ -116,12 +99,4 @@ func (s *Server) Gaps(ctx context.Context, req *seqpb.GapsRequest) (*seqpb.GapsR
 // WatchKeys implements seqpb.Seq. The stream ends once this node serves none of the keys.
 func (s *Server) WatchKeys(req *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysServer) error {
 	return s.seq.WatchKeys(req, stream)
-}
-
-// CheckKeys validates the keys of a request.
-func (s *Server) CheckKeys(space string, uids []uint64, names []string) error {
-	if _, err := s.currentServing(); err != nil {
-		return err
-	}
-	return s.seq.CheckKeys(context.Background(), space, uids, names)
 }

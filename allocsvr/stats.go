@@ -10,14 +10,10 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
-	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // Stats is a snapshot of a Server's counters and gauges.
 type Stats struct {
-	Node    string
-	Set     string
-	Session terms.SessionID
 	// Serving is the number of sections being served, and Closing the number being handed over.
 	Serving, Closing int
 	// Keys is the number of keys in the arena.
@@ -82,7 +78,7 @@ type Stats struct {
 func (s *Server) Stats() Stats {
 	q, a, win := s.queue.Stats(), s.arena.Stats(), s.window.Stats()
 	st := Stats{
-		Node: s.cfg.Node, Keys: a.Keys, ArenaBytes: a.Bytes, ArenaLimit: a.Limit,
+		Keys: a.Keys, ArenaBytes: a.Bytes, ArenaLimit: a.Limit,
 		Raises: s.sectionCounters.Raises.Load(), Prefetches: s.sectionCounters.Prefetches.Load(), ColdWaits: s.issueCounters.ColdWaits.Load(), ColdLooks: s.issueCounters.ColdLooks.Load(),
 		Waiting: s.issueCounters.Waiting.Load(), Crowded: s.issueCounters.Crowded.Load(), Watched: s.issueCounters.Watched.Load(), Busy: s.issueCounters.Busy.Load() + q.Refused, Discontinuities: s.sectionCounters.Discontinuities.Load(),
 		Released: s.sectionCounters.Released.Load(), Evicted: s.sectionCounters.Evicted.Load(), Returning: s.sectionCounters.Returning.Load(), Batches: q.Batches, BatchRetries: q.Retries, Queued: q.Queued,
@@ -99,7 +95,7 @@ func (s *Server) Stats() Stats {
 	if sv == nil {
 		return st
 	}
-	st.Set, st.Session, st.Steps = sv.Set(), sv.Session(), sv.Spaces().Steps()
+	st.Steps = sv.Spaces().Steps()
 	for i := range sv.All() {
 		sec := &sv.All()[i]
 		st.Allocated += sec.Taken()

@@ -1,7 +1,7 @@
 package arena
 
 import (
-	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
+	"github.com/seqsvr/seqsvr/internal/prefetch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -45,7 +45,7 @@ func (a *Arena) Prefetch(keys []terms.Key) {
 	for _, l := range lookups {
 		if local := firstTagged(l.word, l.hash); local >= 0 {
 			if p := l.table.slots[local/namesPerSlot].Load(); p != nil {
-				region.FetchLine(&nameEntry(p, local%namesPerSlot)[0])
+				prefetch.Line(&nameEntry(p, local%namesPerSlot)[0])
 			}
 		}
 	}

@@ -15,19 +15,19 @@ import (
 // Alloc sets the result or error of every Ask, within the given timeout or, for a commit that was
 // sent, within Config.MaxWait. A key that appears twice gets its numbers in slice order.
 func (s *Issuer) Alloc(ctx context.Context, asks []Ask, timeout time.Duration) {
-	if cold := s.AllocReady(asks, nil); len(cold) > 0 {
+	if cold := s.AllocReady(asks); len(cold) > 0 {
 		waiting := slices.Clone(asks) // copy, so that the caller's slice does not escape to the heap
 		s.AllocCold(ctx, waiting, cold, timeout)
 		copy(asks, waiting)
 	}
 }
 
-// AllocReady serves requests from memory, without waiting or heap allocation. It appends
-// the indexes of the requests that must wait to the given slice, which must be empty.
+// AllocReady serves requests from memory, without waiting or heap allocation. It returns
+// the indexes of the requests that must wait.
 //
 // A section cannot move to another node while the call runs, because a release waits for the guard.
 // Every call checks the lease, because the lease may have expired while the process was paused.
-func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
+func (s *Issuer) AllocReady(asks []Ask) (cold []int) {
 	in := s.cfg.Arena.Guard().Enter()
 	defer in.Exit()
 	alive, ranges, spaces := s.cfg.Store.Alive(), s.cfg.Table.Ranges(), s.cfg.Table.Spaces()

@@ -165,10 +165,6 @@ func (s *Issuer) timeoutFailure(onTimeout *status.Failure, err error) *status.Fa
 // errLeaseExpired is preallocated, because a node without a lease may return it at a high rate.
 var errLeaseExpired = &status.Failure{Code: seqpb.Code_CODE_LEASE_EXPIRED, Message: "this node's lease has run out; it serves again once it reaches the store group's leader"}
 
-// ErrWouldWait is the error for a key that cannot be answered without blocking. No number was
-// issued for that key.
-var ErrWouldWait error = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "the key cannot be served without blocking"}
-
 // errReserving is returned to a caller that cannot wait for a range reservation.
 var errReserving = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "a range is being reserved; retry", Reserving: true}
 

@@ -121,7 +121,7 @@ func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 						// The key has no reserved numbers and no unreported gap, so the stores have nothing to
 						// learn, and it can be freed at once.
 						c.Close()
-						sec.forgetKey(key)
+						sec.t.cfg.Arena.Free(key)
 						return true
 					}
 				}

@@ -68,7 +68,7 @@ func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
 			// The key has no reserved numbers to release. If it has a gap that no caller has seen
 			// yet, the stores report the gap again with the next reservation.
 			delete(sec.holes, h.Key)
-			sec.forgetKey(h.Key)
+			sec.t.cfg.Arena.Free(h.Key)
 			continue
 		}
 		items = append(items, sec.closeKey(h.Key, cell))
@@ -94,19 +94,12 @@ func (sec *Section) closeKey(k terms.Key, c arena.Cell) *keyRelease {
 	}
 	sec.t.cfg.Count.Returning.Add(1)
 	if bugs.ForgetBeforeAck {
-		sec.forgetKey(k)
+		sec.t.cfg.Arena.Free(k)
 		close(ev.done)
 		return ev
 	}
 	sec.returning[k] = ev
 	return ev
-}
-
-// forgetKey frees a key's memory. It first increments the section's change counter (Section.Left).
-// The caller must hold sec.mu.
-func (sec *Section) forgetKey(k terms.Key) {
-	sec.left.Add(1)
-	sec.t.cfg.Arena.Free(k)
 }
 
 // Fill implements storelink.Item. It skips the release if this node has stopped serving the section
@@ -150,7 +143,7 @@ func (ev *keyRelease) Done(res state.OpResult, err error) {
 	case state.OK, state.RefusedRange:
 		// A "wrong range" rejection counts as success. It means that the key was already released
 		// and has since migrated to another Set.
-		sec.forgetKey(ev.key)
+		sec.t.cfg.Arena.Free(ev.key)
 		ev.freed = true
 		if !ev.forAdvance {
 			t.cfg.Count.Evicted.Add(1)
@@ -227,7 +220,7 @@ func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advan
 		case bound == 0:
 			// The key has no reservation on this node, so the stores know all its issued numbers.
 			delete(sec.holes, k)
-			sec.forgetKey(k)
+			sec.t.cfg.Arena.Free(k)
 		case !release && !closed && (to <= cur || ifNone && cur > 0):
 			a.Before, a.Now, a.Existed, a.Settled = cur, cur, true, true
 			return a, Wait{}, nil

@@ -150,7 +150,7 @@ func (k *manager) released(ctx context.Context, rel *release) {
 	k.outstanding -= rel.ops
 	log := k.log.With(zap.Uint32("section", uint32(rel.sec)), zap.Uint64("epoch", uint64(rel.epoch)))
 	if rel.inconsistent.Load() {
-		k.handleInconsistent(ctx, rel.sec, log)
+		k.handleInconsistent(rel.sec, log)
 		return
 	}
 	if k.t.cfg.Bugs.HandBackBeforeClose {
@@ -185,7 +185,7 @@ const (
 //
 // The release is therefore retried a few times. If it keeps failing, the arena cannot be trusted,
 // so the node abandons its session. Each key then gets a gap, as after a machine loss.
-func (k *manager) handleInconsistent(ctx context.Context, no terms.Section, log *zap.Logger) {
+func (k *manager) handleInconsistent(no terms.Section, log *zap.Logger) {
 	k.releaseTries[no]++
 	if k.releaseTries[no] < inconsistentTries {
 		log.Error("section stays closed, since the store group's records contradict the arena; its release is tried again", zap.Int("tries", k.releaseTries[no]))

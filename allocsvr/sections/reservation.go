@@ -176,13 +176,6 @@ func (t *ticket) Done(res state.OpResult, err error) {
 	}
 }
 
-// Sent reports whether the reservation has left the queue in a batch.
-func (e *Raise) Sent() bool {
-	e.sec.mu.Lock()
-	defer e.sec.mu.Unlock()
-	return e.carrier != nil
-}
-
 func (e *Raise) isDone() bool {
 	select {
 	case <-e.done:

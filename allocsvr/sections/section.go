@@ -56,7 +56,6 @@ type Section struct {
 	// The keys that are not served because the stores and the arena disagree about their counters.
 	contradicted map[terms.Key]bool
 
-	left   atomic.Uint32
 	floors sweptSection
 }
 
@@ -109,10 +108,6 @@ func (sec *Section) serving() bool { return sec.phase == Serving && !sec.t.lost.
 
 // The caller must hold sec.mu.
 func (sec *Section) servingAt(e terms.Epoch) bool { return sec.epoch == e && sec.serving() }
-
-// Left returns a change counter. It increases when a key of the section is evicted or migrates in
-// from another Set. Values that were read from the stores before the increase may be out of date.
-func (sec *Section) Left() uint32 { return sec.left.Load() }
 
 // Of returns the section of a key.
 func (t *Table) Of(k terms.Key) *Section { return &t.sections[k.Section(uint32(len(t.sections)))] }
@@ -335,7 +330,7 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	}
 	switch {
 	case closed && bound == 0:
-		sec.forgetKey(k) // The key issued no numbers, so there is nothing to release.
+		sec.t.cfg.Arena.Free(k) // The key issued no numbers, so there is nothing to release.
 		return Wait{End: ready}, nil
 	case closed:
 		// The process restarted while releasing this key, so release it again.

@@ -230,9 +230,6 @@ func (t *Table) CarriedOut() uint64 { return t.manager.appliedVersion.Load() }
 // loaded the counters of those sections.
 func (t *Table) Told() bool { return t.told.Load() }
 
-// Routed updates the Table's key ranges and key spaces from the latest route table.
-func (t *Table) Routed() { t.RoutedWith(t.cfg.Routes.Load().Spaces) }
-
 // RoutedWith updates the Table's key ranges from the cached route table, and its key spaces from
 // the argument. Pass the leader's list of spaces, because the cached list can be wrong after a
 // restore.
@@ -257,7 +254,6 @@ func (t *Table) applyRoutes(routes *router.Table, first bool) {
 	for _, r := range moved {
 		eachSection(r, len(t.sections), func(no terms.Section) {
 			t.gained[no] = now
-			t.sections[no].left.Add(1)
 			t.cfg.Window.NotBefore(no, now)
 		})
 	}

@@ -154,9 +154,6 @@ type link struct {
 
 // NewSession returns a session that is idle until Start. cfg.Stores must not be empty.
 func NewSession(cfg Config) *Session {
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
 	s := &Session{
 		cfg:              cfg,
 		log:              cfg.Logger,

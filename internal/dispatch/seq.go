@@ -237,11 +237,6 @@ func (s *Seq) WatchRoutes(q *seqpb.RoutesRequest, out seqpb.Seq_WatchRoutesServe
 	})
 }
 
-// CheckKeys validates keys without running anything.
-func (s *Seq) CheckKeys(ctx context.Context, space string, uids []uint64, names []string) error {
-	return s.p.Serve(Route, CallerOf(ctx, s.protocol), func(r *Request) error { return r.decodeKeys(space, uids, names) })
-}
-
 // runBatch calls Run. For a single-key gRPC request, it turns the key's error into the call's
 // error, so that standard gRPC error handling and retries apply.
 func (r *Request) runBatch() error {
