@@ -1,6 +1,7 @@
 package sets
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -107,17 +108,5 @@ func (r Range) Covers(o Range) bool {
 }
 
 func (r Range) compare(o Range) int {
-	switch {
-	case r.Space != o.Space:
-		if r.Space < o.Space {
-			return -1
-		}
-		return 1
-	case r.Lo != o.Lo:
-		if r.Lo < o.Lo {
-			return -1
-		}
-		return 1
-	}
-	return 0
+	return cmp.Or(cmp.Compare(r.Space, o.Space), cmp.Compare(r.Lo, o.Lo))
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
-	"github.com/seqsvr/seqsvr/storesvr/leader"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -34,7 +33,7 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 		return nil, errors.New(whyUnknown)
 	}
 	if closed {
-		g.Closed = leader.AwaitsRestore
+		g.Closed = status.FoundClosed
 	}
 	if len(cfg.Directory) == 0 {
 		if g.ClusterID == "" {

@@ -45,13 +45,13 @@ type Config struct {
 	Backups *backup.Keeper
 	// CheckNoBackups returns an error unless this node's backups allow the cluster to be declared new.
 	CheckNoBackups func(context.Context) error
-	// UploadFailure says why the backups do not reach their bucket. It may be nil.
+	// UploadFailure says why the backups do not reach their bucket.
 	UploadFailure func() string
-	// NewestUpload returns the bucket's folder, and the time of this node's newest backup in it. It may be nil.
+	// NewestUpload returns the bucket's folder, and the time of this node's newest backup in it.
 	NewestUpload func() (url string, made time.Time)
-	// StoredKeys returns the leader's count of the Set's keys, if it has one. It may be nil.
+	// StoredKeys returns the leader's count of the Set's keys, if it has one.
 	StoredKeys func() (keys uint64, counted bool)
-	// SpaceKeys returns that count for each space, and its age, which is 0 if it is current. It may be nil.
+	// SpaceKeys returns that count for each space, and its age, which is 0 if it is current.
 	SpaceKeys func() (keys []*seqpb.SpaceKeys, age time.Duration)
 	// Missing returns the path of a data file that was deleted or replaced while in use, or "".
 	Missing func() string

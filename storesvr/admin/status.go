@@ -103,14 +103,10 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 	epochs, oldest := o.leader.Unsettled()
 	set.UnsettledEpochs, set.UnsettledMs = uint32(epochs), uint64(oldest.Milliseconds())
 	o.addBackups(set)
-	if o.cfg.StoredKeys != nil {
-		set.StoredKeys, set.KeysCounted = o.cfg.StoredKeys()
-	}
-	if o.cfg.SpaceKeys != nil {
-		var age time.Duration
-		set.SpaceKeys, age = o.cfg.SpaceKeys()
-		set.KeysAgeMs = uint64((age + time.Millisecond - 1).Milliseconds()) // Only a current count has the age 0.
-	}
+	set.StoredKeys, set.KeysCounted = o.cfg.StoredKeys()
+	var age time.Duration
+	set.SpaceKeys, age = o.cfg.SpaceKeys()
+	set.KeysAgeMs = uint64((age + time.Millisecond - 1).Milliseconds()) // Only a current count has the age 0.
 	rep.Sets = []*seqpb.SetStatus{set}
 	return rep, nil
 }
@@ -143,7 +139,7 @@ func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 	r.BackupCovers, r.BackupOutdated = o.BackupCoverage()
 	if k := o.cfg.Backups; k != nil && k.Every() > 0 {
 		made, failure := k.Newest()
-		if failure == "" && o.cfg.UploadFailure != nil {
+		if failure == "" {
 			failure = o.cfg.UploadFailure()
 		}
 		r.BackupEveryMs, r.BackupFailure = uint64(k.Every().Milliseconds()), failure
@@ -151,11 +147,9 @@ func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 			r.BackupAgeMs = uint64(max(0, time.Since(made).Milliseconds()))
 		}
 	}
-	if o.cfg.NewestUpload != nil {
-		var made time.Time
-		if r.UploadUrl, made = o.cfg.NewestUpload(); !made.IsZero() {
-			r.UploadAgeMs = uint64(max(1, time.Since(made).Milliseconds()))
-		}
+	var made time.Time
+	if r.UploadUrl, made = o.cfg.NewestUpload(); !made.IsZero() {
+		r.UploadAgeMs = uint64(max(1, time.Since(made).Milliseconds()))
 	}
 	if m.Genesis.Sections != 0 {
 		r.SpaceUnmet = spaceconf.Unmet(o.cfg.Spaces, m.Spaces())

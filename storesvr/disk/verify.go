@@ -26,7 +26,6 @@ type Report struct {
 	Identity Identity
 	Applied  uint64
 	Keys     uint64
-	Gaps     uint64
 	// Checksum covers all keys and metadata. Equal states have equal checksums.
 	Checksum          string
 	LogFirst, LogLast uint64
@@ -131,9 +130,6 @@ func verifyState(path string, tx *files.Tx, rep *Report) error {
 		}
 		h.Write(codec.EncodeRecord(files.AppendKey(nil, kr.Key), kr.Record, kr.Gaps))
 		rep.Keys++
-		if len(kr.Gaps) > 0 {
-			rep.Gaps++
-		}
 	}
 	if err != nil {
 		return err

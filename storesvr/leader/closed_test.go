@@ -3,11 +3,13 @@ package leader
 import (
 	"strings"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/status"
 )
 
 func TestOutOfServiceErrorSuggestsReopeningOnlyIfSetHasData(t *testing.T) {
 	for reason, reopen := range map[string]bool{
-		AwaitsRestore: false,
+		status.FoundClosed: false,
 		"it was founded closed, for a backup to be restored": false,
 		"an operator closed it":                              true,
 	} {

@@ -63,10 +63,10 @@ type Config struct {
 	// exact spaces, or 0 for no limit.
 	RequestsMax int
 	// NewerBackup returns the path of a backup that is newer than the given state, or "" if there
-	// is none. It is optional.
+	// is none.
 	NewerBackup func(*state.State) string
 	// NewerUpload is like NewerBackup for the bucket and the current state. While the answer is unknown,
-	// whyUnknown says why, and this store does not serve. It is optional, and must not block.
+	// whyUnknown says why, and this store does not serve. It must not block.
 	NewerUpload func() (name, whyUnknown string)
 }
 

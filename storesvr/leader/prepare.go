@@ -33,14 +33,14 @@ func (t *term) prepare() bool {
 		interrupted = founded && !converted && len(stores) == 0
 		outdated = founded && st.ClusterVersion() < state.MinVersion
 		open = founded && st.Closed == ""
-		if open && l.cfg.NewerBackup != nil {
+		if open {
 			newer = l.cfg.NewerBackup(st)
 		}
 	}); err != nil {
 		return false
 	}
 	place := l.cfg.Self.ID
-	if open && !interrupted && newer == "" && l.cfg.NewerUpload != nil {
+	if open && !interrupted && newer == "" {
 		var ok bool
 		if newer, ok = t.awaitBucket(); !ok {
 			return false

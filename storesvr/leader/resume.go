@@ -104,10 +104,6 @@ func (t *term) closed(reason string) error {
 	return refused(seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, "%s", closedText(reason))
 }
 
-// AwaitsRestore is the out-of-service reason of a new Set that waits for a backup to be restored
-// (the found_closed option).
-const AwaitsRestore = status.FoundClosed
-
 // closedText explains why a Set is closed and what the operator should do.
 func closedText(reason string) string {
 	advice := "load the newest backup with seqctl restore or, if the stores' data is newer, " +

@@ -46,14 +46,6 @@ const (
 	generationInterval = time.Minute
 )
 
-// FoundClosed reports whether a newly bootstrapped Set must stay out of service until it is
-// restored from a backup. A request from one initial member is enough, because the others may
-// wrongly take the Set for a new one.
-func (g *Group) FoundClosed() bool {
-	closed, _ := g.BootstrapMode()
-	return closed
-}
-
 // BootstrapMode is like FoundClosed, but also returns the reason if this node cannot tell yet. It
 // must then not bootstrap the Set.
 func (g *Group) BootstrapMode() (closed bool, whyUnknown string) {

@@ -328,9 +328,6 @@ func (m *MapKeys) Delete(k terms.Key) {
 	delete(m.gaps, k)
 }
 
-// Len is the number of keys.
-func (m *MapKeys) Len() int { return len(m.records) }
-
 // Each visits the keys in order until f returns false. It sorts the keys on every call.
 func (m *MapKeys) Each(f func(terms.Key, Record) bool) {
 	for _, k := range slices.SortedFunc(maps.Keys(m.records), terms.Key.Compare) {

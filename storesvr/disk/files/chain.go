@@ -116,29 +116,6 @@ type Chain struct {
 
 func ReadChain(tx *Tx) *Chain { return &Chain{cursor: tx.cursor()} }
 
-// Find returns the value stored under key, if any. It invalidates the reader's position.
-func (c *Chain) Find(key []byte) (value []byte, known bool, err error) {
-	next, sealed := c.cursor.Seek(key)
-	if bytes.Equal(next, key) {
-		l, err := c.cursor.tx.open(next, sealed)
-		return l.Value, err == nil, err
-	}
-	_, err = c.cursor.before(key, next)
-	return nil, false, err
-}
-
-// Seek moves to the first entry at or after key.
-func (c *Chain) Seek(key []byte) error {
-	found, sealed := c.cursor.Seek(key)
-	if !bytes.Equal(found, key) {
-		if _, err := c.cursor.before(key, found); err != nil {
-			return err
-		}
-		found, sealed = c.cursor.Next()
-	}
-	return c.take(found, sealed)
-}
-
 // SeekFloor moves to the last entry at or before key. That may be the sentinel first entry.
 func (c *Chain) SeekFloor(key []byte) (err error) {
 	found, sealed := c.cursor.Seek(key)

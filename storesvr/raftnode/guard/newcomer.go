@@ -109,10 +109,7 @@ func (n *Newcomer) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *ra
 func (n *Newcomer) Close() error {
 	n.once.Do(func() { close(n.stop) })
 	n.wg.Wait()
-	if c, ok := n.Transport.(raft.WithClose); ok {
-		return c.Close()
-	}
-	return nil
+	return CloseTransport(n.Transport)
 }
 
 func (n *Newcomer) run() {
