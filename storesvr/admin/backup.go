@@ -63,13 +63,11 @@ func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err
 // restored.
 func (o overview) BackupCoverage() (covers bool, outdated string) {
 	now, open := o.group.Coverage(false)
-	var downloaded, scheduled state.Coverage
+	var downloaded state.Coverage
 	if !open || o.group.Read(func(st *state.State) { downloaded = st.Recovery.Backup }) != nil {
 		return false, ""
 	}
-	if o.cfg.Backups != nil {
-		scheduled = o.cfg.Backups.Covers()
-	}
+	scheduled := o.cfg.Backups.Covers()
 	newest := downloaded
 	if scheduled.MadeMS > downloaded.MadeMS {
 		newest = scheduled

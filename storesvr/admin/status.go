@@ -113,7 +113,7 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 
 func (o overview) addBackups(set *seqpb.SetStatus) {
 	k := o.cfg.Backups
-	if k == nil || k.Every() == 0 {
+	if k.Every() == 0 {
 		return
 	}
 	made, failure := k.Newest()
@@ -137,7 +137,7 @@ func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 		r.RedirectedMsAgo = uint64(max(ago.Milliseconds(), 1))
 	}
 	r.BackupCovers, r.BackupOutdated = o.BackupCoverage()
-	if k := o.cfg.Backups; k != nil && k.Every() > 0 {
+	if k := o.cfg.Backups; k.Every() > 0 {
 		made, failure := k.Newest()
 		if failure == "" {
 			failure = o.cfg.UploadFailure()
