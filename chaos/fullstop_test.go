@@ -39,7 +39,7 @@ const (
 func TestFullStopUpgradeDuringAMigration(t *testing.T) {
 	const keys = 1000
 	// With such small chunks, the migration lasts long enough to be interrupted.
-	r := startUpgradeRig(t, olderRelease(t), map[string]string{"part_keys": "8"})
+	r := startUpgradeRig(t, olderRelease(t), map[string]string{"part_keys": "4"})
 	ctx := t.Context()
 	r.seqctl(r.oldBin, "space", "add", "orders:name:exact")
 	var all []client.Key
