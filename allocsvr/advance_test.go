@@ -32,8 +32,8 @@ func TestAdvanceNeverLowersCounter(t *testing.T) {
 		n := r.boot("a1")
 		fresh, held := uid(1), uid(2)
 		n.wantAdvance(t, Advance{Key: fresh, To: 500}, 0, 500)
-		if res := n.take(t, fresh, 1); res.First != 501 || res.HoleFrom != 1 || res.HoleTo != 500 {
-			t.Errorf("after the advance: %+v, want 501 behind the hole 1..500", res)
+		if res := n.take(t, fresh, 1); res.First != 501 || res.GapFrom != 1 || res.GapTo != 500 {
+			t.Errorf("after the advance: %+v, want 501 behind the gap 1..500", res)
 		}
 		n.take(t, held, 7)
 		n.wantAdvance(t, Advance{Key: held, To: 7}, 7, 7)
@@ -41,8 +41,8 @@ func TestAdvanceNeverLowersCounter(t *testing.T) {
 		n.wantNext(t, held, 8)
 		n.wantAdvance(t, Advance{Key: held, To: 1000}, 8, 1000)
 		n.wantCurrent(t, held, 1000)
-		if res := n.take(t, held, 1); res.First != 1001 || res.HoleFrom != 9 || res.HoleTo != 1000 {
-			t.Errorf("after the advance: %+v, want 1001 behind the hole 9..1000", res)
+		if res := n.take(t, held, 1); res.First != 1001 || res.GapFrom != 9 || res.GapTo != 1000 {
+			t.Errorf("after the advance: %+v, want 1001 behind the gap 9..1000", res)
 		}
 		n.wantAdvance(t, Advance{Key: held, To: 1000}, 1001, 1001)
 	})
@@ -82,7 +82,7 @@ func TestAdvanceUnderLoadReportsGapsAndIssuesNoDuplicates(t *testing.T) {
 				for range 20 * rounds {
 					turn <- struct{}{}
 					res := n.take(t, uid(1), 1)
-					if res.First != last+1 && (res.HoleFrom > last+1 || res.HoleTo != res.First-1) || res.First <= last {
+					if res.First != last+1 && (res.GapFrom > last+1 || res.GapTo != res.First-1) || res.First <= last {
 						t.Errorf("%+v after %d", res, last)
 					}
 					last = res.First

@@ -214,7 +214,7 @@ func TestCounterReachesButNeverExceedsMaxSeq(t *testing.T) {
 		a := r.boot("a1")
 		r.store.Assign("a1")
 		settle()
-		if res := a.take(t, uid(1), 140); res.First != terms.MaxSeq-149 || res.HoleFrom != 1 || res.HoleTo != terms.MaxSeq-150 {
+		if res := a.take(t, uid(1), 140); res.First != terms.MaxSeq-149 || res.GapFrom != 1 || res.GapTo != terms.MaxSeq-150 {
 			t.Fatalf("got %+v", res)
 		}
 		if _, err := a.Local().AllocOne(context.Background(), uid(1), 11, nil); !errors.Is(err, sections.ErrExhausted) {
@@ -247,7 +247,7 @@ func TestGapIsReportedOnceWithFirstNumberAfterIt(t *testing.T) {
 		}
 		settle()
 		b.wantCurrent(t, uid(1), 100)
-		if res := b.take(t, uid(1), 150); res.First != 101 || res.HoleFrom != 58 && res.HoleFrom != 1 || res.HoleTo != 100 {
+		if res := b.take(t, uid(1), 150); res.First != 101 || res.GapFrom != 58 && res.GapFrom != 1 || res.GapTo != 100 {
 			t.Fatalf("first after the loss: %+v", res)
 		}
 		b.wantNext(t, uid(1), 251)

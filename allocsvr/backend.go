@@ -152,8 +152,8 @@ func finishAlloc(it *dispatch.Item, a *Ask) {
 	case a.Err == nil && a.First != 0:
 		it.Finish(nil)
 		it.Before, it.Value, it.Replayed, it.WindowSinceMs = a.First-1, a.First-1+terms.Seq(a.N), a.Replayed, a.Since
-		if a.HoleTo != 0 {
-			it.Gaps = []status.Gap{{From: a.HoleFrom, To: a.HoleTo}}
+		if a.GapTo != 0 {
+			it.Gaps = []status.Gap{{From: a.GapFrom, To: a.GapTo}}
 		}
 	case a.Err != nil && !errors.Is(a.Err, errSkipped):
 		it.Finish(a.Err)

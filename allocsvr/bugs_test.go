@@ -50,7 +50,7 @@ func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 		bugs Bugs
 		play func(t *testing.T, r *rig, a, b *node, l *duplicateCounter)
 	}{
-		{"close before the hand-back", Bugs{HandBackBeforeClose: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
+		{"close before the release", Bugs{ReleaseBeforeClose: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
 			stop := make(chan struct{})
 			var wg sync.WaitGroup
 			for _, k := range keyPerSection() {
@@ -96,7 +96,7 @@ func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 				l.allocFromAny(uid(1), b)
 			}
 		}},
-		{"forget a key only after its acknowledged hand-back", Bugs{ForgetBeforeAck: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
+		{"forget a key only after its acknowledged release", Bugs{ForgetBeforeAck: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
 			for range 57 {
 				l.allocFromAny(uid(1), a)
 			}
@@ -110,7 +110,7 @@ func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 				l.allocFromAny(uid(1), b)
 			}
 		}},
-		{"issue nothing from the list of keys", Bugs{WarmWithoutRaise: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
+		{"issue nothing from the list of keys", Bugs{WarmWithoutReserving: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
 			l.allocFromAny(uid(1), a)
 			r.store.Expire("a1")
 			r.store.Assign("b1")

@@ -28,7 +28,7 @@ func TestBulkWorkShrinksWhileCallersWait(t *testing.T) {
 	for name, job := range map[string]struct {
 		kind state.OpKind
 		run  func(*testing.T, *node)
-	}{"import": {state.OpAdvance, importAll}, "quiet keys": {state.OpExtend, wait}, "evictions": {state.OpReturn, wait}} {
+	}{"import": {state.OpAdvance, importAll}, "quiet keys": {state.OpReserve, wait}, "evictions": {state.OpReleaseKey, wait}} {
 		t.Run(name, func(t *testing.T) {
 			inRig(t, storetest.Config{Auto: true, Sections: 1}, func(r *rig) {
 				a := r.boot("a1", idleAfter(20*time.Second))

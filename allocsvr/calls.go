@@ -112,12 +112,12 @@ func (s *Server) GoOnAnew(ctx context.Context, req *seqpb.RestartRequest) (*seqp
 		return &seqpb.SuccessorReply{Refusal: status.Invalid("node %q shares its process with a store and cannot restart in place: "+
 			"restart that process instead (SIGTERM or systemctl restart), which skips no numbers", s.cfg.Node)}, nil
 	}
-	handsBack, err := s.cfg.Restart(ctx)
+	releases, err := s.cfg.Restart(ctx)
 	if err != nil {
 		return &seqpb.SuccessorReply{Refusal: status.Invalid("restart of %q cancelled, the old binary is still "+
 			"running; the new one failed its check: %v", s.cfg.Node, err)}, nil
 	}
-	return &seqpb.SuccessorReply{HandsBack: handsBack}, nil
+	return &seqpb.SuccessorReply{HandsBack: releases}, nil
 }
 
 // TakeWindow implements seqpb.Peer. It receives the recent request IDs of sections that are about

@@ -71,7 +71,7 @@ type claim struct {
 func startClaim(cfg *Config, log *zap.Logger, id arena.Identity, p arena.Progress, allowance time.Duration) *claim {
 	c := &claim{cfg: cfg, log: log, allowance: allowance, tried: make(chan struct{}), hello: seqpb.Hello{
 		Protocol: storelink.Protocol, MaxVersion: state.MaxVersion, Version: cfg.Version,
-		Cluster: cfg.Cluster, ClusterId: id.ClusterID, Founding: id.Founding,
+		Cluster: cfg.Cluster, ClusterId: id.ClusterID, Founding: id.BootstrapID,
 		Node: cfg.Node, Addr: cfg.Addr, RedisAddr: cfg.RedisAddr, HttpAddr: cfg.HTTPAddr,
 		ResumeSession: uint64(id.Session), ResumeIncarnation: uint32(id.Incarnation), Pass: []byte(id.Pass),
 		BatchSent: uint64(p.BatchSent), BatchAcked: uint64(p.BatchAcked), Heartbeat: p.Heartbeat,

@@ -25,7 +25,7 @@ func (y *tally) take(t *testing.T, n *node) {
 	for round := range 5 {
 		for i, k := range collidingKeys() {
 			count := uint32(1 + i + round)
-			if r := n.take(t, k, count); r.First != y[i]+1 || r.HoleTo != 0 {
+			if r := n.take(t, k, count); r.First != y[i]+1 || r.GapTo != 0 {
 				t.Fatalf("twin %d: %+v follows %d", i, r, y[i])
 			}
 			y[i] += terms.Seq(count)
@@ -101,7 +101,7 @@ func TestCollidingNamesReportSeparateGapsAfterMachineLoss(t *testing.T) {
 		b := r.boot("b1")
 		time.Sleep(3 * time.Second)
 		for i, k := range collidingKeys() {
-			if res := b.take(t, k, 1); res.First != bounds[i]+1 || res.HoleTo != bounds[i] || res.HoleFrom > y[i]+1 {
+			if res := b.take(t, k, 1); res.First != bounds[i]+1 || res.GapTo != bounds[i] || res.GapFrom > y[i]+1 {
 				t.Errorf("twin %d, which had %d of %d: %+v", i, y[i], bounds[i], res)
 			}
 		}

@@ -69,7 +69,7 @@ func TestNumbersStayContiguousUnderConcurrentCallsAndHandovers(t *testing.T) {
 						return
 					}
 					if len(rep.Discontinuities) > 0 {
-						t.Errorf("holes in planned moves: %v", rep.Discontinuities[0])
+						t.Errorf("gaps in planned moves: %v", rep.Discontinuities[0])
 					}
 					again := &seqpb.AllocRequest{Space: "uid"}
 					for j, first := range rep.First {

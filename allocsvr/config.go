@@ -65,7 +65,7 @@ type Config struct {
 	// Restart schedules an in-place restart with a new binary, or fails if that binary is invalid.
 	// It returns true if the new binary cannot reuse this process's shared memory. Leave it nil if
 	// other components run in the same process.
-	Restart func(context.Context) (handsBack bool, err error)
+	Restart func(context.Context) (releases bool, err error)
 	// DataDir is the directory of the route and user caches. If it is empty, nothing is cached.
 	DataDir string
 

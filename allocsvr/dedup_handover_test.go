@@ -143,7 +143,7 @@ func TestRetryAfterHandoverReportsSameGapAsOriginalReply(t *testing.T) {
 		r.store.Assign("b1")
 		settle()
 		want, err := b.Local().AllocOne(context.Background(), uid(1), 2, rid(1))
-		if err != nil || want.HoleTo != 100 {
+		if err != nil || want.GapTo != 100 {
 			t.Fatal(want, err)
 		}
 		r.store.Move("c1", allSections...)

@@ -39,8 +39,8 @@ func TestRestartedNodeIgnoresOutdatedSharedMemory(t *testing.T) {
 				n = r.restartWithArena(n, old)
 				time.Sleep(3 * time.Second) // Wait for the previous session's lease to expire.
 				got := n.take(t, uid(1), 1)
-				if fine := got.First == 101 && got.HoleFrom == 1 && got.HoleTo == 100; fine == bug {
-					t.Errorf("%s, bug %v: got %+v, want 101 after a declared hole up to 100", what, bug, got)
+				if fine := got.First == 101 && got.GapFrom == 1 && got.GapTo == 100; fine == bug {
+					t.Errorf("%s, bug %v: got %+v, want 101 after a declared gap up to 100", what, bug, got)
 				}
 			})
 		}
@@ -65,7 +65,7 @@ func TestNewLeaderRecognizesAnOutdatedArenaOfAResidentSpace(t *testing.T) {
 			r.store.PutBack(r.store.Data())
 			n = r.boot("a", resident)
 			time.Sleep(3 * time.Second) // Wait for the previous session's lease to expire.
-			if got := n.take(t, uid(1), 1); got.First != 101 || got.HoleTo != 100 {
+			if got := n.take(t, uid(1), 1); got.First != 101 || got.GapTo != 100 {
 				t.Errorf("got %+v, want 101 after a declared gap", got)
 			}
 		})
@@ -107,8 +107,8 @@ func TestOutdatedSharedMemoryIsStillIgnoredAfterLeaderChange(t *testing.T) {
 		r.store.PutBack(r.store.Data())
 		n = r.boot("a")
 		time.Sleep(3 * time.Second) // Wait for the previous session's lease to expire.
-		if got := n.take(t, uid(1), 1); got.First != 101 || got.HoleFrom != 1 || got.HoleTo != 100 {
-			t.Errorf("got %+v, want 101 after a declared hole up to 100", got)
+		if got := n.take(t, uid(1), 1); got.First != 101 || got.GapFrom != 1 || got.GapTo != 100 {
+			t.Errorf("got %+v, want 101 after a declared gap up to 100", got)
 		}
 	})
 }
@@ -165,7 +165,7 @@ func TestRunningNodeHaltsServiceWhenStoresAreRolledBack(t *testing.T) {
 		r.wantSetClosed(a, b)
 		r.store.Apply(state.Reopen{Margin: 10_000})
 		settle()
-		if got := owner().take(t, uid(1), 1); got.First <= 250 || got.HoleTo != got.First-1 {
+		if got := owner().take(t, uid(1), 1); got.First <= 250 || got.GapTo != got.First-1 {
 			t.Errorf("after the reopening: %+v", got)
 		}
 	})
@@ -209,7 +209,7 @@ func TestNodeWithoutKeysJoinsRecreatedCluster(t *testing.T) {
 			if !runs {
 				n.Kill()
 			}
-			r.store.Refound("second")
+			r.store.BootstrapAgain("second")
 			if !runs {
 				n = r.boot("a")
 			}
@@ -228,7 +228,7 @@ func TestNodeWithOldKeysRefusesToJoinRecreatedCluster(t *testing.T) {
 				n.Kill()
 			}
 			old := r.store.Data()
-			r.store.Refound("second")
+			r.store.BootstrapAgain("second")
 			for range 3 { // Restart repeatedly, as a supervisor would.
 				if !runs {
 					n = r.boot("a")
@@ -257,7 +257,7 @@ func TestNodeWithOldKeysRefusesToJoinRecreatedCluster(t *testing.T) {
 
 func TestNodeDoesNotServeWhenStoresHaveDifferentBootstrapIDs(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
-		r.store.Found("store-2", "another")
+		r.store.ReportBootstrapID("store-2", "another")
 		n := r.boot("a")
 		if _, err := n.Local().AllocOne(context.Background(), uid(1), 1, nil); err == nil {
 			t.Fatal("it serves")
@@ -265,11 +265,11 @@ func TestNodeDoesNotServeWhenStoresHaveDifferentBootstrapIDs(t *testing.T) {
 		if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "different bootstrap IDs") {
 			t.Errorf("it says of itself: %v", err)
 		}
-		r.store.Found("store-2", "")
+		r.store.ReportBootstrapID("store-2", "")
 		time.Sleep(6 * time.Second)
 		n.wantNext(t, uid(1), 1)
 		// A running node also detects the mismatch.
-		r.store.Found("store-2", "another")
+		r.store.ReportBootstrapID("store-2", "another")
 		time.Sleep(6 * time.Second)
 		if _, err := n.Local().AllocOne(context.Background(), uid(1), 1, nil); err == nil {
 			t.Fatal("it serves on")

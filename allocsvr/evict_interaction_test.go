@@ -20,7 +20,7 @@ import (
 func releasedValues(r *rig, k terms.Key) (curs []terms.Seq) {
 	for _, b := range r.store.Executed() {
 		for _, op := range b.Ops {
-			if op.Kind == state.OpReturn && op.Key == k {
+			if op.Kind == state.OpReleaseKey && op.Key == k {
 				curs = append(curs, op.Cur)
 			}
 		}
@@ -58,7 +58,7 @@ func TestMigrationWaitsForInFlightEviction(t *testing.T) {
 				wantReleased(t, r, uid(i), terms.Seq(1+i%7))
 				got := releasedValues(r, uid(i))
 				if len(got) > 1 && fate == storetest.Deliver || len(slices.Compact(got)) != 1 || got[0] != terms.Seq(1+i%7) {
-					t.Fatalf("fate %d: key %d was handed back as %v", fate, i, got)
+					t.Fatalf("fate %d: key %d was released as %v", fate, i, got)
 				}
 			}
 			if st := a.Stats(); st.Returning != 0 || st.Keys != 0 {
@@ -106,7 +106,7 @@ func TestCanceledMigrationsAndEvictionsCauseNoGapsOrDuplicates(t *testing.T) {
 			for i := range uint64(1500) {
 				u := i * i % 37 << 6
 				res, err := a.Local().AllocOne(context.Background(), uid(u), 1+uint32(i%3), nil)
-				if err != nil || res.First != next[u]+1 || res.HoleTo != 0 {
+				if err != nil || res.First != next[u]+1 || res.GapTo != 0 {
 					t.Errorf("uid %d: %+v, %v after %d", u, res, err, next[u])
 					return
 				}
@@ -210,13 +210,13 @@ func TestEvictionDoesNotAffectKeyReloadedSinceItsScan(t *testing.T) {
 			tok := a.arena.Guard().Enter()
 			cell, ok := a.arena.Find(k)
 			if !ok {
-				t.Fatal("forgotten before its hand-back was acknowledged")
+				t.Fatal("forgotten before its release was acknowledged")
 			}
 			a.wantNext(t, k, 6)
 			w := a.serving.Load()
-			items := w.Of(k).HandBackIdle([]arena.Held{{Key: k, Cell: cell, Closed: true}})
+			items := w.Of(k).ReleaseIdle([]arena.Held{{Key: k, Cell: cell, Closed: true}})
 			tok.Exit()
-			_ = a.queue.Submit(storelink.HandBack, items...)
+			_ = a.queue.Submit(storelink.Release, items...)
 			a.wantNext(t, k, 7)
 			a.wantCurrent(t, k, 7)
 		})

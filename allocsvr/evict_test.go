@@ -41,7 +41,7 @@ func TestIdleKeysAreEvictedAndContinueWithoutGap(t *testing.T) {
 			}
 		}
 		if !a.holds(busy) {
-			t.Error("a key in use was handed back")
+			t.Error("a key in use was released")
 		}
 		if rec := r.store.Record(uid(1)); rec.Floor != 57 || rec.Bound != 57 || rec.Epoch != 0 {
 			t.Errorf("record %+v, want 57 exactly and no holder", rec)
@@ -65,7 +65,7 @@ func TestPagesAreFreedAfterNamesAreEvicted(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		if keys, _, _ := a.arena.Usage(); keys != 0 || a.Stats().Evicted != 300 {
-			t.Errorf("%d pages hold keys after %d of 300 names were handed back", keys, a.Stats().Evicted)
+			t.Errorf("%d pages hold keys after %d of 300 names were released", keys, a.Stats().Evicted)
 		}
 	})
 }
@@ -78,7 +78,7 @@ func TestKeyIsNotEvictedBeforeIdleTimeout(t *testing.T) {
 			for range 9 {
 				time.Sleep(time.Second)
 				if !a.holds(uid(1)) {
-					t.Fatal("handed back within 10 s")
+					t.Fatal("released within 10 s")
 				}
 			}
 		}
@@ -97,7 +97,7 @@ func touchAll(t *testing.T, n *node, keys uint64, uidOf func(uint64) uint64, wan
 		}
 		rep, err := n.Alloc(context.Background(), req)
 		if err != nil || len(rep.Failures) > 0 || len(rep.Discontinuities) > 0 {
-			t.Fatalf("from key %d: %d failures, %d holes, %v: %+v", lo, len(rep.GetFailures()), len(rep.GetDiscontinuities()), err, rep.GetFailures()[:min(1, len(rep.GetFailures()))])
+			t.Fatalf("from key %d: %d failures, %d gaps, %v: %+v", lo, len(rep.GetFailures()), len(rep.GetDiscontinuities()), err, rep.GetFailures()[:min(1, len(rep.GetFailures()))])
 		}
 		for i, first := range rep.First {
 			if terms.Seq(first) != want {
@@ -181,7 +181,7 @@ func TestAllocWaitsForInFlightEviction(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if !a.holds(uid(1)) {
-			t.Error("forgotten before its hand-back was acknowledged")
+			t.Error("forgotten before its release was acknowledged")
 		}
 		a.wantCurrent(t, uid(1), 5)
 		a.wantNext(t, uid(1), 6)
@@ -216,7 +216,7 @@ func TestCrashDuringEvictionLeavesNoGap(t *testing.T) {
 				}
 			}
 			if closed > 0 {
-				t.Errorf("%d keys are not handed back", closed)
+				t.Errorf("%d keys are not released", closed)
 			}
 			for i := uint64(500); i < 1000; i++ {
 				a.wantNext(t, uid(i*97), terms.Seq(2+i%7))
@@ -241,8 +241,8 @@ func TestMachineLossLeavesNoGapInEvictedKeys(t *testing.T) {
 		r.store.Assign("b1")
 		settle()
 		b.wantNext(t, uid(1), 6)
-		if res := b.take(t, uid(2), 1); res.HoleTo == 0 {
-			t.Errorf("no hole declared for a key that was held: %+v", res)
+		if res := b.take(t, uid(2), 1); res.GapTo == 0 {
+			t.Errorf("no gap declared for a key that was held: %+v", res)
 		}
 	})
 }
@@ -283,7 +283,7 @@ func TestEvictionsUnderLoadCauseNoGapsOrDuplicates(t *testing.T) {
 				for i := range uint64(600) {
 					u := g<<16 | i*i%13
 					res, err := a.Local().AllocOne(context.Background(), uid(u), 1+uint32(i%3), nil)
-					if err != nil || res.First != next[u]+1 || res.HoleTo != 0 {
+					if err != nil || res.First != next[u]+1 || res.GapTo != 0 {
 						t.Errorf("uid %d: %+v, %v after %d", u, res, err, next[u])
 						return
 					}

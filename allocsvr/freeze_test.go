@@ -22,7 +22,7 @@ var migratingRange = sets.Range{Space: 1, Lo: 0, Last: 4<<terms.BlockShift - 1}
 func wantReleased(t *testing.T, r *rig, k terms.Key, cur terms.Seq) {
 	t.Helper()
 	if got := r.store.Record(k); got != (state.Record{Floor: cur, Bound: cur}) {
-		t.Errorf("record of %v is %+v, want everything handed back at %d", k, got, cur)
+		t.Errorf("record of %v is %+v, want everything released at %d", k, got, cur)
 	}
 }
 
@@ -186,11 +186,11 @@ func TestSkippedNumbersAreStillReportedAfterCanceledMigration(t *testing.T) {
 		if p.Waiting() != 0 {
 			t.Fatal("not vacated")
 		}
-		if got := r.store.Record(uid(1)); got != (state.Record{Floor: 100, Bound: 100, HoleAtFloor: true}) {
-			t.Errorf("record %+v, want the hole at its floor still", got)
+		if got := r.store.Record(uid(1)); got != (state.Record{Floor: 100, Bound: 100, GapAtFloor: true}) {
+			t.Errorf("record %+v, want the gap at its floor still", got)
 		}
 		p.Thaw()
-		if res := b.take(t, uid(1), 1); res.First != 101 || res.HoleFrom != 1 || res.HoleTo != 100 {
+		if res := b.take(t, uid(1), 1); res.First != 101 || res.GapFrom != 1 || res.GapTo != 100 {
 			t.Errorf("%+v", res)
 		}
 	})
@@ -398,7 +398,7 @@ func TestMachineLossDuringMigrationRecordsGap(t *testing.T) {
 			t.Fatal("a session that is over is waited for")
 		}
 		if e := r.store.Export(uid(1)); e.Floor != 100 || len(e.Gaps) != 1 || e.Gaps[0].To != 100 {
-			t.Errorf("leaves as %+v, want a hole up to 100", e)
+			t.Errorf("leaves as %+v, want a gap up to 100", e)
 		}
 	})
 }
@@ -437,7 +437,7 @@ func TestNoCallFailsWhileMigrationsStartAndAreCanceled(t *testing.T) {
 					if failureOf(err).Code == seqpb.Code_CODE_NOT_OWNER {
 						continue
 					}
-					if err != nil || res.First != want || res.HoleTo != 0 {
+					if err != nil || res.First != want || res.GapTo != 0 {
 						t.Errorf("%v: %+v, %v; want %d", k, res, err, want)
 						return
 					}

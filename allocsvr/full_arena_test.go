@@ -63,7 +63,7 @@ func (c overflowLoad) touch(t *testing.T, a *node, want uint64) time.Duration {
 				began := time.Now()
 				rep, err := a.Alloc(context.Background(), c.request(uint64(n)))
 				if err != nil || len(rep.Failures) > 0 || len(rep.Discontinuities) > 0 {
-					t.Errorf("call %d: %v, %d failures, %d holes: %+v", n, err, len(rep.GetFailures()), len(rep.GetDiscontinuities()), rep.GetFailures()[:min(1, len(rep.GetFailures()))])
+					t.Errorf("call %d: %v, %d failures, %d gaps: %+v", n, err, len(rep.GetFailures()), len(rep.GetDiscontinuities()), rep.GetFailures()[:min(1, len(rep.GetFailures()))])
 					return
 				}
 				for i, first := range rep.First {
@@ -123,12 +123,12 @@ func TestWaitingKeysAreNotPolledExcessivelyWhenMemoryIsFull(t *testing.T) {
 				watch(a)
 				longest := max(c.touch(t, a, 1), c.touch(t, a, 2))
 				st := a.Stats()
-				t.Logf("%d calls for a key: %d looks, %d raises, %d evictions; longest call %v", keys, st.ColdLooks, st.Raises, st.Evicted, longest)
+				t.Logf("%d calls for a key: %d looks, %d raises, %d evictions; longest call %v", keys, st.ColdLooks, st.Reservations, st.Evicted, longest)
 				if most := 4 * keys; st.ColdLooks > most {
 					t.Errorf("%d looks at keys, at most %d are of use", st.ColdLooks, most)
 				}
-				if st.Raises > keys*21/20 || st.Evicted > st.Raises {
-					t.Errorf("%d raises and %d evictions for %d calls for a key", st.Raises, st.Evicted, keys)
+				if st.Reservations > keys*21/20 || st.Evicted > st.Reservations {
+					t.Errorf("%d raises and %d evictions for %d calls for a key", st.Reservations, st.Evicted, keys)
 				}
 				if longest > time.Second || st.Crowded != 0 {
 					t.Errorf("a call took %v; %d requests wait still", longest, st.Crowded)

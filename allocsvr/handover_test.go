@@ -94,7 +94,7 @@ func TestNoCallFailsWhileSectionsMoveBackAndForth(t *testing.T) {
 						at = map[string]*node{"a1:1": a, "b1:1": b}[f.Owner]
 						continue
 					}
-					if err != nil || res.First != last+1 || res.HoleTo != 0 {
+					if err != nil || res.First != last+1 || res.GapTo != 0 {
 						t.Errorf("after %d: %+v, %v", last, res, err)
 					}
 					last = max(last, res.First)
@@ -198,8 +198,8 @@ func TestNodeThatLostItsMemoryWaitsForOldLeaseToExpire(t *testing.T) {
 			t.Errorf("sent to where it already is: %+v", f)
 		}
 		time.Sleep(1500 * time.Millisecond)
-		if res := a.take(t, uid(1), 1); res.First != 101 || res.HoleFrom != 58 && res.HoleFrom != 1 || res.HoleTo != 100 {
-			t.Fatalf("%+v, want 101 after a hole up to 100", res)
+		if res := a.take(t, uid(1), 1); res.First != 101 || res.GapFrom != 58 && res.GapFrom != 1 || res.GapTo != 100 {
+			t.Fatalf("%+v, want 101 after a gap up to 100", res)
 		}
 	})
 }
@@ -253,7 +253,7 @@ func TestNodeDropsKeysAndRegistersAgainWhenSessionExpires(t *testing.T) {
 		r.store.Assign("b1")
 		settle()
 		a.wantFailure(t, uid(1), seqpb.Code_CODE_NOT_OWNER)
-		if res := b.take(t, uid(1), 1); res.First != 101 || res.HoleTo != 100 {
+		if res := b.take(t, uid(1), 1); res.First != 101 || res.GapTo != 100 {
 			t.Errorf("new owner: %+v", res)
 		}
 		if now := r.store.SessionOf("a1"); now <= old {
@@ -317,8 +317,8 @@ func TestUnreportedGapIsReportedByNewOwnerAfterHandover(t *testing.T) {
 		c := r.boot("c1")
 		r.store.Move("c1", 0)
 		settle()
-		if res := c.take(t, uid(1), 1); res.First != 101 || res.HoleTo != 100 {
-			t.Errorf("%+v, want 101 with the hole before it", res)
+		if res := c.take(t, uid(1), 1); res.First != 101 || res.GapTo != 100 {
+			t.Errorf("%+v, want 101 with the gap before it", res)
 		}
 	})
 }
@@ -371,7 +371,7 @@ func TestStopWithoutLeaderKeepsCountersForNextProcess(t *testing.T) {
 		a.net.Cut(true)
 		start := time.Now()
 		if err := a.Stop(context.Background()); err == nil {
-			t.Error("stopped without a word about what it could not hand back")
+			t.Error("stopped without a word about what it could not release")
 		}
 		if took := time.Since(start); took != DefaultStopTimeout {
 			t.Errorf("took %v", took)

@@ -34,7 +34,7 @@ var _ storelink.Handler = (*leader)(nil)
 // Welcomed implements storelink.Handler.
 func (l *leader) Welcomed(w *seqpb.Welcome) error {
 	l.claim.cancel()
-	id := arena.Identity{ClusterID: w.ClusterId, Founding: w.Founding, Session: terms.SessionID(w.Session), Incarnation: terms.Incarnation(w.Incarnation), Pass: string(w.Pass)}
+	id := arena.Identity{ClusterID: w.ClusterId, BootstrapID: w.Founding, Session: terms.SessionID(w.Session), Incarnation: terms.Incarnation(w.Incarnation), Pass: string(w.Pass)}
 	spaces, err := status.ParseSpaces(w.Spaces)
 	if err != nil {
 		return err
@@ -184,7 +184,7 @@ func (l *leader) Outdated(reason string) {
 // Outlived implements storelink.Handler. It returns an error if the stores were recreated from
 // scratch while the arena still holds keys. Those counters may be the only record of the issued
 // numbers, so only an operator may discard them.
-func (l *leader) Outlived(foundings string) error {
+func (l *leader) Outlived(ids string) error {
 	keys := l.arena.Keys()
 	if keys == 0 {
 		return nil
@@ -193,7 +193,7 @@ func (l *leader) Outlived(foundings string) error {
 		"ID %s: if the old cluster still exists, correct the stores setting; if it lost its data, follow \"All "+
 		"stores are lost\" in docs/operate/recovery.md; only if its numbers are no longer in use, remove that "+
 		"file and start again",
-		l.arena.Name(), keys, foundings)
+		l.arena.Name(), keys, ids)
 }
 
 // setAside preserves a stale arena for diagnosis before an empty arena replaces it.

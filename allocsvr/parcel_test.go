@@ -56,7 +56,7 @@ func TestHandoverCostsAFewOperationsPerSectionAndKeepsKeysInMemory(t *testing.T)
 				if got, want := r.operations()-before, 3*4*len(allSections); got != want {
 					t.Errorf("%d operations, want %d", got, want)
 				}
-				if st := b.Stats(); st.Loaded != 2*(keys+1) || st.Raises != 0 || a.Stats().Keys != 0 {
+				if st := b.Stats(); st.Loaded != 2*(keys+1) || st.Reservations != 0 || a.Stats().Keys != 0 {
 					t.Errorf("the new owner has %+v, and the old one %d keys", st, a.Stats().Keys)
 				}
 			})
@@ -71,10 +71,10 @@ func TestNewOwnerRecordsTheQuietKeysThatTheOldOneHadNot(t *testing.T) {
 		a.take(t, uid(2), 5)
 		time.Sleep(time.Minute)
 		a.take(t, uid(2), 2)
-		before := r.operations(state.OpExtend)
+		before := r.operations(state.OpReserve)
 		r.store.Move("b1", allSections...)
 		time.Sleep(time.Minute)
-		if writes, floor := r.operations(state.OpExtend)-before, r.store.Record(uid(2)).Floor; writes != 1 || floor != 7 {
+		if writes, floor := r.operations(state.OpReserve)-before, r.store.Record(uid(2)).Floor; writes != 1 || floor != 7 {
 			t.Errorf("%d writes, and the floor is %d; want 1 and 7", writes, floor)
 		}
 	})
@@ -91,7 +91,7 @@ func TestLossOfAnOwnerDeclaresGapsForInheritedReservations(t *testing.T) {
 		r.store.Expire("b1")
 		r.store.Assign("a1")
 		settle()
-		if res := a.take(t, uid(1), 1); res.First != 101 || res.HoleFrom != 1 || res.HoleTo != 100 {
+		if res := a.take(t, uid(1), 1); res.First != 101 || res.GapFrom != 1 || res.GapTo != 100 {
 			t.Errorf("got %+v, want 101 after the gap 1..100", res)
 		}
 	})
@@ -137,7 +137,7 @@ func TestCrashAfterAnyBatchOfAHandoverSkipsNothing(t *testing.T) {
 			}
 			next++
 		}
-		if n := r.operations(state.OpReturn, state.OpSpill); n != 0 {
+		if n := r.operations(state.OpReleaseKey, state.OpSpill); n != 0 {
 			t.Errorf("%d operations released keys", n)
 		}
 	})
@@ -290,7 +290,7 @@ func TestParcelThatContradictsTheStoresBecomesGaps(t *testing.T) {
 		r.store.Assign("b1")
 		settle()
 		for _, k := range []terms.Key{uid(1), uid(200)} {
-			if res := b.take(t, k, 1); res.First != 101 || res.HoleTo != 100 {
+			if res := b.take(t, k, 1); res.First != 101 || res.GapTo != 100 {
 				t.Errorf("key %v: got %+v, want 101 after a gap", k, res)
 			}
 		}
@@ -309,7 +309,7 @@ func TestRestoreDiscardsParcels(t *testing.T) {
 		time.Sleep(time.Second)
 		r.store.Assign("b1")
 		settle()
-		if res := b.take(t, uid(1), 1); res.First != 101 || res.HoleTo != 100 {
+		if res := b.take(t, uid(1), 1); res.First != 101 || res.GapTo != 100 {
 			t.Errorf("got %+v, want 101 after a gap", res)
 		}
 	})

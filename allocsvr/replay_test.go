@@ -163,7 +163,7 @@ func TestRetriedRequestReportsGapAgain(t *testing.T) {
 			return res
 		}
 		first := ask(b)
-		if first.First != 101 || first.HoleTo != 100 || first.Replayed {
+		if first.First != 101 || first.GapTo != 100 || first.Replayed {
 			t.Fatalf("first after the loss: %+v", first)
 		}
 		b.wantNext(t, uid(1), 103)

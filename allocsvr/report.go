@@ -105,7 +105,7 @@ func (v *serving) spaceReports() []*seqpb.SpaceSteps {
 		resident := spaces.Resident(sp.ID)
 		reports = append(reports, &seqpb.SpaceSteps{
 			Space: l.Space, Adaptive: l.Steps.Adaptive, Min: uint64(l.Steps.Least()), Max: uint64(l.Steps.Largest()),
-			TargetMs: uint64(l.Steps.Target.Milliseconds()), Raises: l.Raises, Numbers: l.Numbers,
+			TargetMs: uint64(l.Steps.Target.Milliseconds()), Raises: l.Reservations, Numbers: l.Numbers,
 			Resident: resident, Evicting: resident && v.evicter.Squeezed(sp.ID),
 		})
 	}

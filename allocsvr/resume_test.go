@@ -85,7 +85,7 @@ func (r *rig) crashedNode(change ...func(*Config)) *node {
 func (r *rig) wantGap(n *node) {
 	r.t.Helper()
 	time.Sleep(3 * time.Second) // Wait for the previous session's lease to expire.
-	if got := n.take(r.t, uid(1), 1); got.First != 101 || got.HoleTo != 100 {
+	if got := n.take(r.t, uid(1), 1); got.First != 101 || got.GapTo != 100 {
 		r.t.Errorf("got %+v, want 101 after a declared gap", got)
 	}
 }

@@ -107,8 +107,8 @@ func (n *node) take(t *testing.T, k terms.Key, count uint32) Result {
 
 func (n *node) wantNext(t *testing.T, k terms.Key, want terms.Seq) {
 	t.Helper()
-	if r := n.take(t, k, 1); r.First != want || r.HoleTo != 0 {
-		t.Fatalf("%s: key %v: got %+v, want first %d and no hole", n.name, k, r, want)
+	if r := n.take(t, k, 1); r.First != want || r.GapTo != 0 {
+		t.Fatalf("%s: key %v: got %+v, want first %d and no gap", n.name, k, r, want)
 	}
 }
 

@@ -23,9 +23,9 @@ type Stats struct {
 	// issued per second.
 	Allocated uint64
 	Rate      float64
-	// Raises counts the range reservations that a caller waited for, and Prefetches those made in
+	// Reservations counts the range reservations that a caller waited for, and Prefetches those made in
 	// advance.
-	Raises, Prefetches uint64
+	Reservations, Prefetches uint64
 	// Steps summarizes the sizes of completed range reservations, per space.
 	Steps []sections.SpaceSteps
 	// ColdWaits counts the requests that had to wait, and ColdLooks counts the checks of their
@@ -79,7 +79,7 @@ func (s *Server) Stats() Stats {
 	q, a, win := s.queue.Stats(), s.arena.Stats(), s.window.Stats()
 	st := Stats{
 		Keys: a.Keys, ArenaBytes: a.Bytes, ArenaLimit: a.Limit,
-		Raises: s.sectionCounters.Raises.Load(), Prefetches: s.sectionCounters.Prefetches.Load(), ColdWaits: s.issueCounters.ColdWaits.Load(), ColdLooks: s.issueCounters.ColdLooks.Load(),
+		Reservations: s.sectionCounters.Reservations.Load(), Prefetches: s.sectionCounters.Prefetches.Load(), ColdWaits: s.issueCounters.ColdWaits.Load(), ColdLooks: s.issueCounters.ColdLooks.Load(),
 		Waiting: s.issueCounters.Waiting.Load(), Crowded: s.issueCounters.Crowded.Load(), Watched: s.issueCounters.Watched.Load(), Busy: s.issueCounters.Busy.Load() + q.Refused, Discontinuities: s.sectionCounters.Discontinuities.Load(),
 		Released: s.sectionCounters.Released.Load(), Evicted: s.sectionCounters.Evicted.Load(), Returning: s.sectionCounters.Returning.Load(), Batches: q.Batches, BatchRetries: q.Retries, Queued: q.Queued,
 		LeaseRemaining: s.session.Remaining(), Heartbeat: s.session.Heartbeat(), Rate: s.load.lastRate(),
@@ -201,7 +201,7 @@ func gauge(name, help string, f func(*Stats) float64) metric {
 var metrics = []metric{
 	counter("numbers_total", "Numbers issued in this session.", func(s *Stats) float64 { return float64(s.Allocated) }),
 	gauge("numbers_per_second", "Numbers issued per second, smoothed.", func(s *Stats) float64 { return s.Rate }),
-	counter("raises_total", "Range reservations that a caller waited for.", func(s *Stats) float64 { return float64(s.Raises) }),
+	counter("raises_total", "Range reservations that a caller waited for.", func(s *Stats) float64 { return float64(s.Reservations) }),
 	counter("prefetches_total", "Range reservations made in advance (prefetches).", func(s *Stats) float64 { return float64(s.Prefetches) }),
 	counter("cold_waits_total", "Requests that waited for the store group.", func(s *Stats) float64 { return float64(s.ColdWaits) }),
 	counter("cold_looks_total", "Checks of individual keys that requests waited for.", func(s *Stats) float64 { return float64(s.ColdLooks) }),
@@ -265,6 +265,6 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(&st))
 	}
 	for _, l := range st.Steps {
-		ch <- prometheus.MustNewConstHistogram(stepDesc, l.Raises, float64(l.Numbers), l.UpTo, l.Space)
+		ch <- prometheus.MustNewConstHistogram(stepDesc, l.Reservations, float64(l.Numbers), l.UpTo, l.Space)
 	}
 }

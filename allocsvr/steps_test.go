@@ -72,7 +72,7 @@ func TestMachineLossSkipsAtMostOneReservedRange(t *testing.T) {
 				time.Sleep(3 * time.Second)
 				for k, last := range lastOf {
 					res := b.take(t, k, 1)
-					if res.First <= last || res.First > last+step+1 || res.HoleTo != res.First-1 {
+					if res.First <= last || res.First > last+step+1 || res.GapTo != res.First-1 {
 						t.Errorf("after the loss of the machine: %+v follows %d", res, last)
 					}
 				}
@@ -119,7 +119,7 @@ func TestReservationSizeAdaptsToAllocationRate(t *testing.T) {
 			t.Errorf("%d calls waited in the second half", st.ColdWaits-waits)
 		}
 		steps := st.Steps[0]
-		if steps.Space != "uid" || steps.Raises == 0 || steps.Raises > 60 || steps.UpTo[10] == 0 || steps.UpTo[30_000] != steps.Raises {
+		if steps.Space != "uid" || steps.Reservations == 0 || steps.Reservations > 60 || steps.UpTo[10] == 0 || steps.UpTo[30_000] != steps.Reservations {
 			t.Errorf("%+v", steps)
 		}
 	})
@@ -190,7 +190,7 @@ func TestMachineLossSkipsAtMostTenNumbersOfRarelyUsedName(t *testing.T) {
 		a.Kill()
 		b := r.boot("b1")
 		time.Sleep(3 * time.Second)
-		if res := b.take(t, conv, 1); res.First != 11 || res.HoleTo != 10 {
+		if res := b.take(t, conv, 1); res.First != 11 || res.GapTo != 10 {
 			t.Errorf("after the loss of the machine: %+v", res)
 		}
 	})

@@ -24,7 +24,7 @@ func (r *rig) failOver(lost *node, to string) {
 
 func (n *node) wantAfterGap(t *testing.T, k terms.Key, from, to terms.Seq) {
 	t.Helper()
-	if r := n.take(t, k, 1); r.First != to+1 || r.HoleFrom != from || r.HoleTo != to {
+	if r := n.take(t, k, 1); r.First != to+1 || r.GapFrom != from || r.GapTo != to {
 		t.Fatalf("%s: key %v: got %+v, want the gap %d..%d", n.name, k, r, from, to)
 	}
 }
@@ -71,7 +71,7 @@ func TestUnreportedGapsStayInMemoryThroughRestartsHandoversAndLosses(t *testing.
 		for u := range uint64(4) {
 			b.wantAfterGap(t, uid(u), 1, 200)
 		}
-		if n := r.operations(state.OpExtend); n != 4 {
+		if n := r.operations(state.OpReserve); n != 4 {
 			t.Errorf("%d reservations, want the first 4", n)
 		}
 	})
@@ -85,7 +85,7 @@ func TestFirstCallAfterATakeoverMayExceedTheGrantAndBeRetried(t *testing.T) {
 		for u, count := range []uint32{1, 5000} {
 			for _, replayed := range []bool{false, true} {
 				got, err := b.Local().AllocOne(context.Background(), uid(uint64(u)), count, rid(1))
-				if want := (Result{First: 101, Count: count, HoleFrom: 1, HoleTo: 100, Replayed: replayed}); err != nil || got != want {
+				if want := (Result{First: 101, Count: count, GapFrom: 1, GapTo: 100, Replayed: replayed}); err != nil || got != want {
 					t.Errorf("got %+v, %v; want %+v", got, err, want)
 				}
 			}

@@ -51,12 +51,12 @@ func TestNewOwnerPrefetchesKeysAfterFailover(t *testing.T) {
 		time.Sleep(time.Second)
 		before := b.Stats()
 		for _, k := range keys {
-			if got := b.take(t, k, 1); got.First != lost+1 || got.HoleTo != lost {
-				t.Fatalf("%v: %+v, want the first number after a hole up to %d", k, got, lost)
+			if got := b.take(t, k, 1); got.First != lost+1 || got.GapTo != lost {
+				t.Fatalf("%v: %+v, want the first number after a gap up to %d", k, got, lost)
 			}
 		}
-		if after := b.Stats(); after.Raises != before.Raises {
-			t.Errorf("%d callers waited for a raise", after.Raises-before.Raises)
+		if after := b.Stats(); after.Reservations != before.Reservations {
+			t.Errorf("%d callers waited for a raise", after.Reservations-before.Reservations)
 		}
 	})
 }

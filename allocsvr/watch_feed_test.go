@@ -271,7 +271,7 @@ func TestWatchReportsTheFirstNumberAfterAGap(t *testing.T) {
 		a, _ := bootPair(r)
 		a.advance(t, Advance{Key: uid(1), To: 50})
 		w := a.watchAll(t, uid(1))
-		if got := a.take(t, uid(1), 1); got.HoleTo != 50 {
+		if got := a.take(t, uid(1), 1); got.GapTo != 50 {
 			t.Fatalf("got %+v", got)
 		}
 		w.until("the number", func() bool { return w.values[0] == 51 })

@@ -66,7 +66,7 @@ func TestBitFlipsInNodeFilesAreDetectedOrHarmless(t *testing.T) {
 
 // next allocates from every key. It fails the test if a number is repeated, a gap is not reported,
 // or a gap is longer than the given limit.
-func (w *bitRotCluster) next(t *testing.T, hole int64) error {
+func (w *bitRotCluster) next(t *testing.T, gap int64) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()
@@ -84,7 +84,7 @@ func (w *bitRotCluster) next(t *testing.T, hole int64) error {
 		return err
 	}
 	for _, r := range results {
-		if want := w.last[r.Key] + 1; r.First < want || r.First > want+hole || r.First > want && r.Discontinuity == nil {
+		if want := w.last[r.Key] + 1; r.First < want || r.First > want+gap || r.First > want && r.Discontinuity == nil {
 			t.Fatalf("%v: got %d, want %d", r.Key, r.First, want)
 		}
 		w.last[r.Key] = r.Last()

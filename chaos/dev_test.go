@@ -60,7 +60,7 @@ func TestDevModeRestartLeavesNoGap(t *testing.T) {
 		for i, k := range keys {
 			n := uint32(1 + (i+round)%5)
 			a := target.Alloc(t.Context(), load.Request{Key: k, N: n})
-			if a.Outcome != history.OK || a.First != want[k]+1 || a.HoleTo != 0 {
+			if a.Outcome != history.OK || a.First != want[k]+1 || a.GapTo != 0 {
 				t.Fatalf("round %d, key %s: got %+v, want first %d", round, k, a, want[k]+1)
 			}
 			want[k] += int64(n)

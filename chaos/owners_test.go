@@ -65,7 +65,7 @@ func killAndRestart(t *testing.T, f *fleet, c clients) {
 	})
 	r := checkHistory(t, h, check.Options{})
 	if r.NumbersLost > 0 || r.DeclaredGaps > 0 {
-		t.Fatalf("%d numbers lost in %d holes, though the arenas were there", r.NumbersLost, r.DeclaredGaps)
+		t.Fatalf("%d numbers lost in %d gaps, though the arenas were there", r.NumbersLost, r.DeclaredGaps)
 	}
 	var times []time.Duration
 	for i := range kills {
@@ -106,7 +106,7 @@ func loseMachines(t *testing.T, f *fleet, c clients) {
 	// Each machine loss may skip at most one reservation step per key. The gap must be both
 	// reported to a client and recorded by the stores.
 	r := checkHistory(t, h, check.Options{Settle: time.Second})
-	declaredInLedger(t, h)
+	checkGapsRecorded(t, h)
 	if r.DeclaredGaps == 0 {
 		t.Error("no key was lost with the machine: the test shows nothing")
 	}
@@ -117,24 +117,24 @@ func loseMachines(t *testing.T, f *fleet, c clients) {
 	}
 }
 
-// declaredInLedger checks that the stores recorded every gap that was reported to a client. The
+// checkGapsRecorded checks that the stores recorded every gap that was reported to a client. The
 // stores may merge gaps, so a larger recorded gap also counts.
-func declaredInLedger(t *testing.T, h *history.History) {
+func checkGapsRecorded(t *testing.T, h *history.History) {
 	t.Helper()
 	declared := 0
 	for i := range h.Ops {
 		o := &h.Ops[i]
-		if o.HoleTo == 0 {
+		if o.GapTo == 0 {
 			continue
 		}
 		declared++
-		if !slices.ContainsFunc(h.Ledger, func(g history.Gap) bool {
-			return g.Key == o.Key && g.From <= o.HoleFrom && o.HoleTo <= g.To
+		if !slices.ContainsFunc(h.Gaps, func(g history.Gap) bool {
+			return g.Key == o.Key && g.From <= o.GapFrom && o.GapTo <= g.To
 		}) {
-			t.Errorf("declared to a client, but not in the ledger: %s: %d..%d", o.Key, o.HoleFrom, o.HoleTo)
+			t.Errorf("declared to a client, but not in the gap list: %s: %d..%d", o.Key, o.GapFrom, o.GapTo)
 		}
 	}
-	t.Logf("%d holes declared in answers, %d entries in the ledger", declared, len(h.Ledger))
+	t.Logf("%d gaps declared in answers, %d entries in the gap list", declared, len(h.Gaps))
 }
 
 func pausePastLease(t *testing.T, f *fleet, c clients) {
@@ -150,7 +150,7 @@ func pausePastLease(t *testing.T, f *fleet, c clients) {
 		})
 	})
 	checkHistory(t, h, check.Options{Settle: time.Second})
-	declaredInLedger(t, h)
+	checkGapsRecorded(t, h)
 	must(t, f.p.WaitReady(t.Context()))
 }
 

@@ -21,7 +21,7 @@ func TestHealthyClusterHandlesBulkLoadAndBadInput(t *testing.T) {
 	testenv.Long(t)
 	f := startProcesses(t, cluster.ProcessOptions{Stores: 3, Allocs: 2, Redis: true})
 	t.Run("100 000 uids touched once read back right", func(t *testing.T) { touchAndRead(t, f) })
-	t.Run("a day of chat leaves every conversation without a hole", func(t *testing.T) { replayTrace(t, f) })
+	t.Run("a day of chat leaves every conversation without a gap", func(t *testing.T) { replayTrace(t, f) })
 	t.Run("bad input is refused at each door", func(t *testing.T) { sendMalformedInput(t, f) })
 }
 

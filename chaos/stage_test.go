@@ -118,7 +118,7 @@ func (s *stage) planned(name, node string, do func()) {
 func lossless(t *testing.T, r *check.Report) {
 	t.Helper()
 	if r.NumbersLost > 0 || r.DeclaredGaps > 0 {
-		t.Errorf("%d numbers lost in %d holes, none may be", r.NumbersLost, r.DeclaredGaps)
+		t.Errorf("%d numbers lost in %d gaps, none may be", r.NumbersLost, r.DeclaredGaps)
 	}
 	if r.Failed+r.Unknown > 0 {
 		t.Errorf("%d calls failed and %d are of unknown outcome, none may be", r.Failed, r.Unknown)

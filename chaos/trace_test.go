@@ -179,10 +179,10 @@ func (r *traceRun) verify() {
 			twice++
 		}
 	}
-	t.Logf("%d messages numbered, %d answers replayed; %d messages have two numbers, since a machine took the window; %d numbers lost in %d holes",
+	t.Logf("%d messages numbered, %d answers replayed; %d messages have two numbers, since a machine took the window; %d numbers lost in %d gaps",
 		len(numbers), replayed, twice, rep.NumbersLost, rep.DeclaredGaps)
 	if replayed == 0 || rep.DeclaredGaps == 0 {
-		t.Error("this test wants repeated answers, and holes")
+		t.Error("this test wants repeated answers, and gaps")
 	}
 	if twice*20 > len(numbers) {
 		t.Errorf("%d of %d messages have two numbers", twice, len(numbers))

@@ -220,7 +220,7 @@ func TestAllocManyRetriesAndReportsFailuresPerKey(t *testing.T) {
 func TestOnlyFirstAllocationAfterGapReportsIt(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
-		f.Holes["uid/7"] = &seqpb.Gap{From: 58, To: 10000, Cause: "machine loss"}
+		f.NextGap["uid/7"] = &seqpb.Gap{From: 58, To: 10000, Cause: "machine loss"}
 		f.Gaps["conv/x"] = []*seqpb.Gap{{From: 1, To: 2, Cause: "advance"}}
 		c := dial(t, f)
 		r, err := c.AllocN(t.Context(), client.UID(7), 5)
@@ -253,9 +253,9 @@ func TestMalformedAllocRepliesAreRejected(t *testing.T) {
 		"failure of no key":       {First: []uint64{1}, Failures: []*seqpb.Failure{{Index: 1, Code: seqpb.Code_CODE_BUSY}}},
 		"failure that is none":    {First: []uint64{1}, Failures: []*seqpb.Failure{{}}},
 		"nil failure":             {First: []uint64{1}, Failures: []*seqpb.Failure{nil}},
-		"hole of no key":          {First: []uint64{5}, Discontinuities: []*seqpb.Discontinuity{{Index: 1, From: 1, To: 4}}},
-		"hole not before":         {First: []uint64{5}, Discontinuities: []*seqpb.Discontinuity{{From: 1, To: 3}}},
-		"hole that is none":       {First: []uint64{5}, Discontinuities: []*seqpb.Discontinuity{{From: 5, To: 4}}},
+		"gap of no key":           {First: []uint64{5}, Discontinuities: []*seqpb.Discontinuity{{Index: 1, From: 1, To: 4}}},
+		"gap not before":          {First: []uint64{5}, Discontinuities: []*seqpb.Discontinuity{{From: 1, To: 3}}},
+		"gap that is none":        {First: []uint64{5}, Discontinuities: []*seqpb.Discontinuity{{From: 5, To: 4}}},
 		"replayed without an id":  {First: []uint64{5}, Replayed: []uint32{0}},
 		"replayed of no key":      {First: []uint64{5}, Replayed: []uint32{9}},
 		"failure index past 2^31": {First: []uint64{5}, Failures: []*seqpb.Failure{{Index: math.MaxUint32, Code: seqpb.Code_CODE_BUSY}}},

@@ -109,8 +109,8 @@ func (c *Client) countRemainingGaps(ctx context.Context, ds []Difference) {
 	}
 }
 
-func (d *Difference) within(holes []Gap) (n int64) {
-	for _, g := range holes {
+func (d *Difference) within(gaps []Gap) (n int64) {
+	for _, g := range gaps {
 		n += max(0, min(g.To, d.Current)-max(g.From, d.Last+1)+1)
 	}
 	return n

@@ -61,7 +61,7 @@ func TestDiffCountsMissingNumbersInGaps(t *testing.T) {
 			}
 			for i, d := range got {
 				if d.InHoles != want[i] || d.Missing != d.Current-d.Last {
-					t.Errorf("%+v, want %d in holes", d, want[i])
+					t.Errorf("%+v, want %d in gaps", d, want[i])
 				}
 			}
 			asked := 0

@@ -35,9 +35,9 @@ func (all keysByID) remove(k *watchedKey) {
 	}
 }
 
-// raise passes a committed change to the keys that it concerns. It may be older than a key's watch, so it is
+// reached passes a committed change to the keys that it concerns. It may be older than a key's watch, so it is
 // no first value. Nor does it end a key's failure.
-func (all keysByID) raise(id terms.Key, value terms.Seq) {
+func (all keysByID) reached(id terms.Key, value terms.Seq) {
 	for k := all[slotOf(id)]; k != nil; k = k.nextInSlot {
 		if k.id == id && k.seen && k.retry == nil {
 			k.receive(int64(value), false)

@@ -185,7 +185,7 @@ func (s *keyStream) apply(m *seqpb.KeyValues, editor frames.KeyStream) error {
 	if err := cmp.Or(s.ctx.Err(), s.validate(m)); err != nil { // A stopped stream may be from before a restore.
 		return err
 	}
-	if err := changefeed.Each(m, h.byID.raise); err != nil {
+	if err := changefeed.Each(m, h.byID.reached); err != nil {
 		return fmt.Errorf("%w: %w", errMalformed, err)
 	}
 	if s.applied == 0 {

@@ -217,7 +217,7 @@ func (c *cutover) Advance(ctx context.Context, items []*dispatch.Item) error {
 		if it.IfNone {
 			return rediscutover.Seed, it.To
 		}
-		return rediscutover.Raise, it.To
+		return rediscutover.Advance, it.To
 	})
 	return nil
 }

@@ -79,8 +79,8 @@ func TestReplicasRejectAnOversizedNumberThatAnEarlierReleaseCommitted(t *testing
 			g.kill(id)
 			g.start(id)
 		}
-		if m := metaOf(t, g.leader()); m.Closed == "" || m.Raised != 0 || m.Spaces()[1].MaxJump != 0 {
-			t.Errorf("closed: %q, raised by %d, with the spaces %+v", m.Closed, m.Raised, m.Spaces())
+		if m := metaOf(t, g.leader()); m.Closed == "" || m.Margins != 0 || m.Spaces()[1].MaxJump != 0 {
+			t.Errorf("closed: %q, raised by %d, with the spaces %+v", m.Closed, m.Margins, m.Spaces())
 		}
 	})
 }

@@ -228,9 +228,9 @@ func executeBatch(n *Node, cluster string, b state.Batch) (state.Reply, error) {
 	return codec.DecodeReply(rep.Outcome)
 }
 
-func (a *alloc) extend(k terms.Key, step terms.Seq) state.OpResult {
+func (a *alloc) reserve(k terms.Key, step terms.Seq) state.OpResult {
 	a.t.Helper()
-	rep, err := a.execute(state.Op{Kind: state.OpExtend, Key: k, Epoch: a.epoch(k.Section(16)), Cur: a.held(k), Step: step})
+	rep, err := a.execute(state.Op{Kind: state.OpReserve, Key: k, Epoch: a.epoch(k.Section(16)), Cur: a.held(k), Step: step})
 	if err != nil || rep.Refusal != state.OK {
 		a.t.Fatalf("%s extends %v: %v %v", a.node, k, rep.Refusal, err)
 	}
@@ -318,7 +318,7 @@ func (a *alloc) releaseRevoked() {
 			a.drop(op.Key)
 		}
 		if _, err := a.execute(append(ops, state.Op{Kind: state.OpRelease, Section: sec, Epoch: a.epoch(sec)})...); err != nil {
-			a.t.Logf("%s hands back section %d: %v", a.node, sec, err)
+			a.t.Logf("%s releases section %d: %v", a.node, sec, err)
 		}
 	}
 	a.releaseFrozen(d)
@@ -327,7 +327,7 @@ func (a *alloc) releaseRevoked() {
 func (a *alloc) releaseOps(of func(terms.Key) bool) (ops []state.Op) {
 	for k, cur := range a.holding() {
 		if of(k) {
-			ops = append(ops, state.Op{Kind: state.OpReturn, Key: k, Epoch: a.epoch(k.Section(16)), Cur: cur})
+			ops = append(ops, state.Op{Kind: state.OpReleaseKey, Key: k, Epoch: a.epoch(k.Section(16)), Cur: cur})
 		}
 	}
 	return ops

@@ -21,7 +21,7 @@ func TestOfflineCopyCoversTheNumbersOfATakeover(t *testing.T) {
 	}
 	propose(state.SetVersion{Version: state.MaxVersion})
 	for _, op := range []state.Op{
-		{Kind: state.OpExtend, Epoch: 1, Key: uid(7), Step: 1000},
+		{Kind: state.OpReserve, Epoch: 1, Key: uid(7), Step: 1000},
 		{Kind: state.OpTakeOver, Epoch: 2, Key: uid(0), Step: 100},
 	} {
 		id := propose(state.Register{Node: "a", Addr: "a:1"}).Session.ID

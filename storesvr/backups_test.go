@@ -64,7 +64,7 @@ func TestLaggingStoreWritesNoBackup(t *testing.T) {
 				time.Sleep(time.Second)
 				lagging.Store(&lag{id, w.n.group.Status().Applied + 1})
 				for i := range uint64(1100) { // write more entries than one AppendEntries request holds
-					w.extend(i, i+1, 100)
+					w.reserve(i, i+1, 100)
 				}
 				fault(g, id)
 				keeper := g.nodes[id].backups
@@ -83,7 +83,7 @@ func TestLaggingStoreWritesNoBackup(t *testing.T) {
 
 func TestLeaderReplicatesNewPeakAllocationRate(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
-		g.owner("a1").extend(uid(1), 50_000)
+		g.owner("a1").reserve(uid(1), 50_000)
 		testenv.Eventually(t, time.Minute, "the peak rate in a follower's state", func() bool { return metaOf(t, g.follower()).Recovery.Growth.Peak == 5000 })
 	})
 }

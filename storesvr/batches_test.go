@@ -19,7 +19,7 @@ func TestExecuteRejectsInvalidBatches(t *testing.T) {
 		id := metaOf(t, n).Genesis.ClusterID
 		many := state.Batch{Session: 1, Incarnation: 1, Seq: 1, Ops: make([]state.Op, 4097)}
 		for i := range many.Ops {
-			many.Ops[i] = state.Op{Kind: state.OpExtend, Key: uid(1), Epoch: 1, Step: 1}
+			many.Ops[i] = state.Op{Kind: state.OpReserve, Key: uid(1), Epoch: 1, Step: 1}
 		}
 		for name, q := range map[string]*seqpb.ExecuteRequest{
 			"cluster":     {ClusterId: "x", Batch: codec.EncodeCommand(nil, state.Batch{Session: 1, Incarnation: 1, Seq: 1})},
@@ -43,7 +43,7 @@ func TestTimedOutBatchReportsUnknownOutcome(t *testing.T) {
 		n := g.leader()
 		g.setCut(n.cfg.ID, true)
 		_, err := executeBatch(n, a.welcome.ClusterId, state.Batch{Session: 1, Incarnation: 1, Seq: 100,
-			Ops: []state.Op{{Kind: state.OpExtend, Key: uid(1), Epoch: 1, Step: 10}}})
+			Ops: []state.Op{{Kind: state.OpReserve, Key: uid(1), Epoch: 1, Step: 10}}})
 		if status.CodeOf(err) != seqpb.Code_CODE_UNKNOWN_RESULT || err == nil {
 			t.Fatalf("%v", err)
 		}
@@ -81,7 +81,7 @@ func TestSmallestStoreLimitsTheRequestIDsEvenWhileItIsDown(t *testing.T) {
 func TestLeaderRejectsRequestsWithWrongSessionCredential(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
-		a.extend(uid(1), 100)
+		a.reserve(uid(1), 100)
 		n, other := g.leader(), g.leader().passOf(2, "a2")
 		last := metaOf(t, n).Sessions[1].LastBatch
 
@@ -89,7 +89,7 @@ func TestLeaderRejectsRequestsWithWrongSessionCredential(t *testing.T) {
 		// or make the session's real batches look outdated.
 		for _, pass := range [][]byte{nil, other} {
 			for _, b := range []state.Batch{
-				{Session: 1, Incarnation: 1, Seq: last + 1, Ops: []state.Op{{Kind: state.OpReturn, Key: uid(1), Epoch: 1}}},
+				{Session: 1, Incarnation: 1, Seq: last + 1, Ops: []state.Op{{Kind: state.OpReleaseKey, Key: uid(1), Epoch: 1}}},
 				{Session: 1, Incarnation: 1, Seq: math.MaxUint64},
 				{Session: 99, Incarnation: 1, Seq: 1, Acked: 1},
 			} {
@@ -115,7 +115,7 @@ func TestLeaderRejectsRequestsWithWrongSessionCredential(t *testing.T) {
 		if m.Closed != "" || m.Sessions[1].Incarnation != 1 || m.Sessions[1].LastBatch != last {
 			t.Errorf("closed %q, the session is %+v", m.Closed, m.Sessions[1])
 		}
-		if r := a.extend(uid(1), 100); r.Refusal != state.OK {
+		if r := a.reserve(uid(1), 100); r.Refusal != state.OK {
 			t.Errorf("the owner's next raise: %+v", r)
 		}
 	})
@@ -129,7 +129,7 @@ func TestSessionKeepsWorkingAfterHugeBatchNumberIsRejected(t *testing.T) {
 				t.Errorf("batch %d: %v", seq, err)
 			}
 		}
-		if r := a.extend(uid(1), 100); r.Refusal != state.OK {
+		if r := a.reserve(uid(1), 100); r.Refusal != state.OK {
 			t.Errorf("the next raise: %+v", r)
 		}
 	})

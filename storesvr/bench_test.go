@@ -10,9 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// BenchmarkExtend measures range reservations for random keys out of ten million, on three nodes
+// BenchmarkReserve measures range reservations for random keys out of ten million, on three nodes
 // with real files over loopback. Each caller sends one batch of 1000 keys at a time.
-func BenchmarkExtend(b *testing.B) {
+func BenchmarkReserve(b *testing.B) {
 	for _, callers := range []int{1, 8} {
 		b.Run(map[int]string{1: "one-caller", 8: "eight-callers"}[callers], func(b *testing.B) {
 			n := newRealGroup(b, 3, nil).leader()
@@ -38,7 +38,7 @@ func BenchmarkExtend(b *testing.B) {
 						batch := state.Batch{Session: w.session.ID, Incarnation: 1, Seq: terms.BatchSeq(w.seq)}
 						for range keys {
 							block := r.Uint64N(10_000_000/256/16)*16 + uint64(c)
-							batch.Ops = append(batch.Ops, state.Op{Kind: state.OpExtend, Key: terms.Key{Space: 1, Hi: block<<8 | r.Uint64N(256)}, Epoch: 1, Step: 10000})
+							batch.Ops = append(batch.Ops, state.Op{Kind: state.OpReserve, Key: terms.Key{Space: 1, Hi: block<<8 | r.Uint64N(256)}, Epoch: 1, Step: 10000})
 						}
 						if _, err := n.group.Propose(context.Background(), batch); err != nil {
 							b.Error(err)

@@ -20,10 +20,10 @@ import (
 // It starts without key ranges, unless it replaces a lost Set.
 func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.Command, error) {
 	cfg := &n.cfg
-	g := state.Genesis{Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, Set: cfg.Set, Founding: uuid.NewString(), Key: uuid.NewString(), Sections: cfg.Sections, Spaces: cfg.Spaces}
+	g := state.Genesis{Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, Set: cfg.Set, BootstrapID: uuid.NewString(), Key: uuid.NewString(), Sections: cfg.Sections, Spaces: cfg.Spaces}
 	g.Lease = cfg.LeaseTTL
-	if cfg.Bugs.ReuseFounding {
-		g.Founding, g.Key = cfg.Set, cfg.Set
+	if cfg.Bugs.ReuseBootstrapID {
+		g.BootstrapID, g.Key = cfg.Set, cfg.Set
 	}
 	var todo []state.Command
 	// The Raft group may be older than this process, which must then ask the directory again. A

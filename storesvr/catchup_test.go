@@ -26,7 +26,7 @@ func TestRestartedStoreCatchesUpQuickly(t *testing.T) {
 			id, k := g.follower().cfg.ID, uid(uint64(i))
 			g.kill(id)
 			time.Sleep(down)
-			a.extend(k, 100)
+			a.reserve(k, 100)
 			n := g.start(id)
 			testenv.Eventually(t, time.Second, "what was missed in "+down.String(), func() bool {
 				known := false
@@ -54,7 +54,7 @@ func TestInstalledSnapshotDiscardsUncommittedEntries(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		w := newWriter(t, g.leader())
 		for i := range uint64(200) {
-			w.extend(i, i+1, 100)
+			w.reserve(i, i+1, 100)
 		}
 		time.Sleep(5 * time.Second) // let the leader take a snapshot and compact its log
 		if first, _ := w.n.st.Log.FirstIndex(); first <= lost {
@@ -90,7 +90,7 @@ func TestDeposedLeaderWithLongerLogCatchesUpFromSnapshot(t *testing.T) {
 		tail, _ := old.st.Log.LastIndex()
 		w := newWriter(t, g.leader())
 		for i := range uint64(100) {
-			w.extend(i, i+1, 100)
+			w.reserve(i, i+1, 100)
 		}
 		time.Sleep(5 * time.Second)
 		list, err := w.n.st.Snapshots.List()
@@ -140,7 +140,7 @@ func TestFollowerRejectsDelayedDuplicateSnapshot(t *testing.T) {
 		}
 		g.setCut(f.cfg.ID, true)
 		for i := range uint64(100) {
-			w.extend(i, i+1, 100)
+			w.reserve(i, i+1, 100)
 			// The leader keeps one request for the follower's return, which must not have all entries.
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -154,7 +154,7 @@ func TestFollowerRejectsDelayedDuplicateSnapshot(t *testing.T) {
 			t.Fatal("no snapshot was sent")
 		}
 		for i := range uint64(5) {
-			w.extend(100+i, 101+i, 100)
+			w.reserve(100+i, 101+i, 100)
 		}
 		sameState(t, w.n, f, 105)
 		time.Sleep(100 * time.Millisecond)
@@ -186,7 +186,7 @@ func TestFollowerRejectsDelayedDuplicateSnapshot(t *testing.T) {
 		if err == nil || !says(before.raft) && !says(before.applied) {
 			t.Errorf("the copy was answered with: %v", err)
 		}
-		w.extend(105, 106, 100)
+		w.reserve(105, 106, 100)
 		sameState(t, w.n, f, 106)
 	})
 }

@@ -19,7 +19,7 @@ func TestKeysWithSameHashMigrateTogetherAndKeepTheirCounters(t *testing.T) {
 		key := func(i int) terms.Key { return terms.Key{Space: 2, Hi: position, Lo: uint64(i) << 60} }
 		last := func(i int) terms.Seq { return terms.Seq(10 + 7*i) }
 		for i := range twins {
-			a.extend(key(i), 100)
+			a.reserve(key(i), 100)
 			a.issues(key(i), last(i))
 		}
 		for _, way := range []struct {
@@ -32,7 +32,7 @@ func TestKeysWithSameHashMigrateTogetherAndKeepTheirCounters(t *testing.T) {
 			}
 			for i := range twins {
 				w.ownedBy(key(i), way.to)
-				if r := way.next.extend(key(i), 100); r.Refusal != state.OK || r.Floor != last(i) || r.HoleTo != 0 {
+				if r := way.next.reserve(key(i), 100); r.Refusal != state.OK || r.Floor != last(i) || r.GapTo != 0 {
 					t.Fatalf("twin %d after %d: %+v", i, last(i), r)
 				}
 				way.next.mu.Lock()

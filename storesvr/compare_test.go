@@ -28,7 +28,7 @@ func TestReplicaComparisonFindsNoDivergenceDuringWrites(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		for i := range uint64(600) {
-			a.extend(uid(i%50), 100)
+			a.reserve(uid(i%50), 100)
 			time.Sleep(100 * time.Millisecond)
 		}
 		for id, n := range g.nodes {
@@ -45,7 +45,7 @@ func TestReplicaComparisonFindsNoDivergenceDuringWrites(t *testing.T) {
 func TestStoreStopsWhenItDivergesFromMajority(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		w := newWriter(t, g.leader())
-		w.extend(0, 50, 100)
+		w.reserve(0, 50, 100)
 		time.Sleep(time.Second)
 		odd := g.follower()
 		corruptKey(t, odd.st, 7)
@@ -65,7 +65,7 @@ func TestStoreStopsWhenItDivergesFromMajority(t *testing.T) {
 func TestStoresReportDivergenceWhenNoMajorityAgrees(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		w := newWriter(t, g.leader())
-		w.extend(0, 50, 100)
+		w.reserve(0, 50, 100)
 		time.Sleep(time.Second)
 		corruptKey(t, g.disks["n1"], 7)
 		corruptKey(t, g.disks["n2"], 8)
@@ -92,7 +92,7 @@ func TestDivergedStoreResyncsOnRestart(t *testing.T) {
 	testenv.Long(t)
 	g := newRealGroup(t, 3, nil)
 	w := newWriter(t, g.leader())
-	w.extend(0, 500, 100)
+	w.reserve(0, 500, 100)
 	odd := g.follower()
 	id := odd.cfg.ID
 	testenv.Eventually(t, 20*time.Second, "the follower has all", func() bool { _, ok := odd.st.Keys.Get(uid(499)); return ok })

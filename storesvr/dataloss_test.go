@@ -48,10 +48,10 @@ func TestSetIsNotRecreatedWhenMajorityOfStoresLoseTheirDisks(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			simulate(t, 3, nil, func(t *testing.T, g *group) {
 				first := g.leader()
-				newWriter(t, first).extend(0, 10, 100)
+				newWriter(t, first).reserve(0, 10, 100)
 				time.Sleep(2 * time.Second)
 				was := metaOf(t, first).Genesis
-				if was.Founding == "" {
+				if was.BootstrapID == "" {
 					t.Fatal("the Set has no founding")
 				}
 				whole := first.cfg.ID
@@ -69,14 +69,14 @@ func TestSetIsNotRecreatedWhenMajorityOfStoresLoseTheirDisks(t *testing.T) {
 				time.Sleep(time.Second) // wait for the old leader to step down
 				g.requireNoLeader(t)
 				why := g.nodes[wiped[0]].Ready().Error()
-				if !strings.Contains(why, whole) || !c.down && !strings.Contains(why, was.Founding) {
+				if !strings.Contains(why, whole) || !c.down && !strings.Contains(why, was.BootstrapID) {
 					t.Errorf("it does not say who it waits for: %s", why)
 				}
 				if c.down {
 					g.start(whole)
 					g.requireNoLeader(t)
 				}
-				if now := g.disks[whole].Identity.Identity(); now.Founding != was.Founding {
+				if now := g.disks[whole].Identity.Identity(); now.BootstrapID != was.BootstrapID {
 					t.Errorf("the store that was whole is of %+v now", now)
 				}
 				if err := g.nodes[whole].group.Err(); err != nil {
@@ -90,7 +90,7 @@ func TestSetIsNotRecreatedWhenMajorityOfStoresLoseTheirDisks(t *testing.T) {
 func TestFirstStoreRejoinsExpandedGroupAfterLosingItsDisk(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		lead := g.leader()
-		newWriter(t, lead).extend(0, 10, 100)
+		newWriter(t, lead).reserve(0, 10, 100)
 		for _, id := range []string{"n2", "n3"} {
 			g.wipe(id)
 			g.tune = func(c *Config) { c.Bootstrap, c.Peers = false, nil }
@@ -219,7 +219,7 @@ func TestStoreRestartedFromOldDataCannotHelpElectLeader(t *testing.T) {
 					time.Sleep(2 * time.Second)
 				}
 				g.kill(stale)
-				newWriter(t, first).extend(0, 10, 100) // one follower is down and misses these entries
+				newWriter(t, first).reserve(0, 10, 100) // one follower is down and misses these entries
 				g.kill(old)
 				g.kill(first.cfg.ID)
 				if g.disks[old] = copied; c.wiped {
@@ -260,7 +260,7 @@ func TestSetRecoversWhenOriginalDisksAreReattached(t *testing.T) {
 				g.start(id)
 				time.Sleep(2 * time.Second)
 			}
-			newWriter(t, g.leader()).extend(0, 10, 100)
+			newWriter(t, g.leader()).reserve(0, 10, 100)
 			for _, id := range gone {
 				g.kill(id)
 				put[id], g.disks[id] = g.disks[id], put[id]
@@ -296,7 +296,7 @@ func TestStoreCannotVoteAfterRevertingToItsPreviousDisk(t *testing.T) {
 		g.start(wiped)
 		testenv.Eventually(t, 10*time.Second, "it follows the leader", func() bool { return g.disks[wiped].Identity.Identity().Followed })
 		g.kill(stale)
-		newWriter(t, first).extend(0, 10, 100)
+		newWriter(t, first).reserve(0, 10, 100)
 		g.kill(first.cfg.ID)
 		g.kill(wiped)
 		g.disks[wiped] = last

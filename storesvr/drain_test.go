@@ -41,7 +41,7 @@ func TestDrainMovesAllSectionsWithoutGaps(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a, b := g.pair()
 		k := a.anyKey()
-		a.extend(k, 100)
+		a.reserve(k, 100)
 		a.issues(k, 57)
 		// A follower rejects the drain and returns the leader's address.
 		if p := drain(t, g.follower(), "a1"); len(p) != 1 || p[0].GetRefusal().GetLeader() != g.leader().cfg.RPCAddr {
@@ -53,7 +53,7 @@ func TestDrainMovesAllSectionsWithoutGaps(t *testing.T) {
 			t.Fatalf("%+v", last)
 		}
 		synctest.Wait() // the last directive is on its way to the new owner
-		if r := b.extend(k, 10); r.Floor != 57 || r.HoleTo != 0 {
+		if r := b.reserve(k, 10); r.Floor != 57 || r.GapTo != 0 {
 			t.Fatalf("%+v", r)
 		}
 		time.Sleep(5 * time.Second)
@@ -73,7 +73,7 @@ func TestDrainLastsUntilTheNextOwnerServes(t *testing.T) {
 		k := a.anyKey()
 		sec := k.Section(16)
 		var packed parcel.Builder
-		packed.Add(parcel.Counter{Key: k, Cur: 57, Bound: a.extend(k, 100).Bound})
+		packed.Add(parcel.Counter{Key: k, Cur: 57, Bound: a.reserve(k, 100).Bound})
 		send := func(from *alloc, op state.Op) {
 			op.Section, op.Epoch = sec, from.epoch(sec)
 			if rep, err := from.execute(op); err != nil || rep.Refusal != state.OK || rep.Results[0].Refusal != state.OK {

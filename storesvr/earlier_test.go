@@ -180,7 +180,7 @@ func TestOnlyAnUnusedSetOpensAsANewCluster(t *testing.T) {
 		"has counters": {prepare: func(g *group) {
 			g.mustPropose(state.Reopen{})
 			a := g.owner("a1")
-			_, err := a.execute(state.Op{Kind: state.OpExtend, Key: uid(5), Epoch: a.epoch(uid(5).Section(16)), Step: 100})
+			_, err := a.execute(state.Op{Kind: state.OpReserve, Key: uid(5), Epoch: a.epoch(uid(5).Section(16)), Step: 100})
 			testenv.Must(t, err)
 			g.mustPropose(state.Close{Reason: status.FoundClosed})
 		}},

@@ -58,7 +58,7 @@ func TestPartlyRecoveredStoreCannotHelpElectLeader(t *testing.T) {
 						time.Sleep(time.Second)
 						g.setCut(stale, true)
 					}
-					w.extend(uint64(i), uint64(i+1), 100)
+					w.reserve(uint64(i), uint64(i+1), 100)
 				}
 				// Reconnect the lagging store so that the leader keeps its quorum, but drop all
 				// entries sent to it.
@@ -169,7 +169,7 @@ func TestNothingIsAcknowledgedWithoutAQuorum(t *testing.T) {
 			id := metaOf(t, n).Genesis.ClusterID
 			g.setCut(n.cfg.ID, true)
 			rep, err := executeBatch(n, id, state.Batch{Session: w.session.ID, Incarnation: 1, Seq: 1,
-				Ops: []state.Op{{Kind: state.OpExtend, Key: uid(1), Epoch: 1, Step: 10}}})
+				Ops: []state.Op{{Kind: state.OpReserve, Key: uid(1), Epoch: 1, Step: 10}}})
 			if acked := err == nil && rep.Results[0].Refusal == state.OK; acked != bug {
 				t.Errorf("bug %v: acknowledged %v (%v)", bug, acked, err)
 			}

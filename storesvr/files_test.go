@@ -176,12 +176,12 @@ func (w *writer) propose(c state.Command) state.Reply {
 	return rep
 }
 
-func (w *writer) extend(from, to uint64, step uint64) {
+func (w *writer) reserve(from, to uint64, step uint64) {
 	w.t.Helper()
 	w.seq++
 	b := state.Batch{Session: w.session.ID, Incarnation: 1, Seq: terms.BatchSeq(w.seq)}
 	for k := from; k < to; k++ {
-		b.Ops = append(b.Ops, state.Op{Kind: state.OpExtend, Key: uid(k), Epoch: 1, Cur: 0, Step: terms.Seq(step)})
+		b.Ops = append(b.Ops, state.Op{Kind: state.OpReserve, Key: uid(k), Epoch: 1, Cur: 0, Step: terms.Seq(step)})
 	}
 	rep := w.propose(b)
 	for i, r := range rep.Results {
@@ -229,7 +229,7 @@ func TestRestartPreservesState(t *testing.T) {
 			n := g.leader()
 			w := newWriter(t, n)
 			for i := range uint64(20) {
-				w.extend(i*10, i*10+20, 100)
+				w.reserve(i*10, i*10+20, 100)
 			}
 			n.flushGrowth(t.Context()) // Otherwise the stop would commit this.
 			before, applied, err := stateOf(n)
@@ -290,7 +290,7 @@ func TestWipedFollowerRejoinsFromSnapshot(t *testing.T) {
 	sameState(t, lead, g.nodes[victim], 0)
 	g.kill(victim)
 	for i := range uint64(60) {
-		w.extend(i*10, i*10+20, 100)
+		w.reserve(i*10, i*10+20, 100)
 	}
 	testenv.Eventually(t, 20*time.Second, "a snapshot that replaces the log", func() bool {
 		first, err := lead.st.Log.FirstIndex()
@@ -317,7 +317,7 @@ func TestWipedFollowerRejoinsFromSnapshot(t *testing.T) {
 			break
 		}
 	}
-	w.extend(5000, 5010, 100)
+	w.reserve(5000, 5010, 100)
 	sameState(t, lead, n, 10)
 	g.stop(victim)
 	if rep, err := disk.Verify(g.dirs[victim]); err != nil || rep.Keys != 620 {
@@ -331,7 +331,7 @@ func TestStartFailsWhenSnapshotsAreMissing(t *testing.T) {
 	testenv.Slow(t)
 	g := newRealGroup(t, 1, func(c *Config) { c.SnapshotThreshold, c.TrailingLogs, c.SnapshotInterval = 1, 1, 20*time.Millisecond })
 	n := g.leader()
-	newWriter(t, n).extend(0, 10, 10)
+	newWriter(t, n).reserve(0, 10, 10)
 	testenv.Eventually(t, 20*time.Second, "the log is shortened", func() bool { f, err := n.st.Log.FirstIndex(); return err == nil && f > 1 })
 	g.stop("n1")
 	if err := os.RemoveAll(filepath.Join(g.dirs["n1"], "snapshots")); err != nil {
@@ -347,7 +347,7 @@ func TestStartRestoresSnapshotNewerThanStateFile(t *testing.T) {
 	g := newRealGroup(t, 1, nil)
 	n := g.leader()
 	w := newWriter(t, n)
-	w.extend(0, 50, 100)
+	w.reserve(0, 50, 100)
 	if err := n.group.Raft().Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -394,7 +394,7 @@ func TestLeaderStepsDownAndReportsDiskFailure(t *testing.T) {
 	}
 	g := newRealGroupOn(t, 3, nil, func(id string, on raft.LogStore) raft.LogStore { return failingStore{on, disks[id]} })
 	lead := g.leader()
-	newWriter(t, lead).extend(0, 10, 10)
+	newWriter(t, lead).reserve(0, 10, 10)
 	broken := errors.New("input/output error")
 	disks[lead.cfg.ID].Store(&broken)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -454,7 +454,7 @@ func TestStartFailsWhenConfigContradictsStoredState(t *testing.T) {
 	testenv.Slow(t)
 	change := func(*Config) {}
 	g := newRealGroup(t, 1, func(c *Config) { change(c) })
-	newWriter(t, g.leader()).extend(1, 1, 100)
+	newWriter(t, g.leader()).reserve(1, 1, 100)
 	for _, c := range []struct {
 		key    string
 		change func(*Config)

@@ -15,7 +15,7 @@ func TestLeaderRecordsGapsAfterOwnerCrash(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		for i := range uint64(100) {
-			a.extend(uid(i*256), 100)
+			a.reserve(uid(i*256), 100)
 		}
 		a.crash()
 		n := g.leader()
@@ -53,7 +53,7 @@ func TestNewOwnerIsToldWhichKeysCrashedOwnerHeld(t *testing.T) {
 			var ops []state.Op
 			for i := range uint64(1000) {
 				k := uid(u + i)
-				ops = append(ops, state.Op{Kind: state.OpExtend, Key: k, Epoch: a.epoch(k.Section(16)), Step: 100})
+				ops = append(ops, state.Op{Kind: state.OpReserve, Key: k, Epoch: a.epoch(k.Section(16)), Step: 100})
 			}
 			if _, err := a.execute(ops...); err != nil {
 				t.Fatal(err)
@@ -84,7 +84,7 @@ func (g *group) loseAfterOneKeyPerSection(node string, sections int) {
 	testenv.Eventually(g.t, 3*testTTL, "all sections at "+node, func() bool { return a.owned() == sections })
 	var ops []state.Op
 	for sec := range terms.Section(sections) {
-		ops = append(ops, state.Op{Kind: state.OpExtend, Key: uid(uint64(sec) * 256), Epoch: a.epoch(sec), Step: 100})
+		ops = append(ops, state.Op{Kind: state.OpReserve, Key: uid(uint64(sec) * 256), Epoch: a.epoch(sec), Step: 100})
 	}
 	_, err := a.execute(ops...)
 	testenv.Must(g.t, err)
@@ -114,7 +114,7 @@ func TestLossOfManySectionsSettlesInFewCommands(t *testing.T) {
 		}
 		testenv.Must(t, g.leader().group.Read(func(st *state.State) {
 			for sec := range uint64(sections) {
-				if r, _ := st.Keys.Get(uid(sec * 256)); r.Floor != 100 || !r.HoleAtFloor {
+				if r, _ := st.Keys.Get(uid(sec * 256)); r.Floor != 100 || !r.GapAtFloor {
 					t.Fatalf("section %d: %+v", sec, r)
 				}
 			}
@@ -130,7 +130,7 @@ func TestLossesInQuickSuccessionDoNotPileUp(t *testing.T) {
 		for from := uint64(0); from < 12_000; from += 1000 {
 			var ops []state.Op
 			for u := from; u < from+1000; u++ {
-				ops = append(ops, state.Op{Kind: state.OpExtend, Key: uid(u), Epoch: 1, Step: 100})
+				ops = append(ops, state.Op{Kind: state.OpReserve, Key: uid(u), Epoch: 1, Step: 100})
 			}
 			_, err := first.execute(ops...)
 			testenv.Must(t, err)

@@ -16,7 +16,7 @@ func TestSectionsAreReassignedAfterLeaseExpires(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a, b := g.pair()
 		k := a.anyKey()
-		a.extend(k, 100)
+		a.reserve(k, 100)
 		sec := k.Section(16)
 		epoch := a.epoch(sec)
 		a.setQuiet(true)
@@ -31,8 +31,8 @@ func TestSectionsAreReassignedAfterLeaseExpires(t *testing.T) {
 		if a.refusal.GetCode() != seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED {
 			t.Errorf("the silent one was told %v", a.refusal)
 		}
-		r := b.extend(k, 10)
-		if r.HoleFrom != 1 || r.HoleTo != 100 || r.Floor != 100 {
+		r := b.reserve(k, 10)
+		if r.GapFrom != 1 || r.GapTo != 100 || r.Floor != 100 {
 			t.Errorf("first touch after the loss: %+v", r)
 		}
 	})
@@ -41,7 +41,7 @@ func TestSectionsAreReassignedAfterLeaseExpires(t *testing.T) {
 func TestOwnerKeepsSectionsAcrossLeaderChanges(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
-		a.extend(uid(7), 100)
+		a.reserve(uid(7), 100)
 		for round := range 5 {
 			old := g.leader()
 			g.kill(old.cfg.ID)
@@ -59,7 +59,7 @@ func TestOwnerKeepsSectionsAcrossLeaderChanges(t *testing.T) {
 			if e := a.epoch(3); e != 1 {
 				t.Fatalf("round %d: epoch %d", round, e)
 			}
-			if r := a.extend(uid(7), 100); r.Refusal != state.OK || r.HoleTo != 0 {
+			if r := a.reserve(uid(7), 100); r.Refusal != state.OK || r.GapTo != 0 {
 				t.Fatalf("round %d: %+v", round, r)
 			}
 			time.Sleep(time.Second)

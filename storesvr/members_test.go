@@ -189,7 +189,7 @@ func TestAddedStoreCatchesUpAndVotes(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		lead := g.leader()
 		w := newWriter(t, lead)
-		w.extend(0, 50, 100)
+		w.reserve(0, 50, 100)
 		g.disks["n4"] = durable.MemoryStorage()
 		g.tune = func(c *Config) { c.Bootstrap = false }
 		n4 := g.start("n4")
@@ -226,7 +226,7 @@ func TestAddedStoreCatchesUpAndVotes(t *testing.T) {
 				break
 			}
 		}
-		w.extend(100, 110, 100)
+		w.reserve(100, 110, 100)
 		sameState(t, lead, n4, 110)
 	})
 }
@@ -237,7 +237,7 @@ func TestStoreReaddedUnderSameNameVotesImmediately(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		lead, back := g.leader(), g.follower().cfg.ID
 		w := newWriter(t, lead)
-		w.extend(0, 50, 100)
+		w.reserve(0, 50, 100)
 		time.Sleep(5 * time.Minute)
 		if rep, err := lead.admin.RemoveStore(t.Context(), &seqpb.RemoveStoreRequest{Id: back}); err != nil || rep.Refusal != nil {
 			t.Fatalf("%v %v", rep, err)

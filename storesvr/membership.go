@@ -31,8 +31,8 @@ type Standing struct {
 func (n *Node) Standing() Standing {
 	id := n.st.Identity.Identity()
 	return Standing{
-		BootstrapID: id.Founding, Term: n.group.Status().Term,
-		AlwaysAlone: id.Founding != "" && len(id.Seen) == 0 && len(n.group.Members()) == 1,
+		BootstrapID: id.BootstrapID, Term: n.group.Status().Term,
+		AlwaysAlone: id.BootstrapID != "" && len(id.Seen) == 0 && len(n.group.Members()) == 1,
 	}
 }
 

@@ -50,8 +50,8 @@ func TestMetricsReportRoleAndActivity(t *testing.T) {
 		time.Sleep(time.Second)
 		lead, follower := g.leader(), g.follower()
 		before := gather(t, lead)
-		a.extend(a.anyKey(), 10)
-		if rep, err := a.execute(state.Op{Kind: state.OpExtend, Key: a.anyKey(), Epoch: 99, Step: 10}); err != nil || rep.Results[0].Refusal != state.RefusedEpoch {
+		a.reserve(a.anyKey(), 10)
+		if rep, err := a.execute(state.Op{Kind: state.OpReserve, Key: a.anyKey(), Epoch: 99, Step: 10}); err != nil || rep.Results[0].Refusal != state.RefusedEpoch {
 			t.Fatalf("%+v %v", rep, err)
 		}
 		if _, err := executeBatch(follower, metaOf(t, lead).Genesis.ClusterID, state.Batch{Session: 1, Incarnation: 1, Seq: 99}); err == nil {
@@ -95,7 +95,7 @@ func TestMetricsReportFlushesAndSnapshots(t *testing.T) {
 	g := newRealGroup(t, 1, func(c *Config) { c.StateFile.FlushKeys = 100 })
 	n := g.leader()
 	w := newWriter(t, n)
-	w.extend(0, 10, 100)
+	w.reserve(0, 10, 100)
 	got := gather(t, n)
 	if got["seqsvr_store_overlay_dirty_keys"] < 10 || got["seqsvr_store_flush_seconds"] != 0 {
 		t.Fatalf("before a flush: %v", got)
@@ -103,7 +103,7 @@ func TestMetricsReportFlushesAndSnapshots(t *testing.T) {
 	if err := n.group.Raft().Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
-	w.extend(10, 210, 100) // more keys than the highest threshold
+	w.reserve(10, 210, 100) // more keys than the highest threshold
 	testenv.Eventually(t, 20*time.Second, "the flush ends", func() bool {
 		got = gather(t, n)
 		return got["seqsvr_store_overlay_dirty_keys"] == 0 && got["seqsvr_store_flush_seconds"] > 0

@@ -260,7 +260,7 @@ func uids(lo, last uint64) *seqpb.Range { return &seqpb.Range{Space: 1, Lo: lo, 
 func (a *alloc) fill(keys int) {
 	for i := range keys {
 		k := uid(uint64(i) * 10)
-		a.extend(k, 100)
+		a.reserve(k, 100)
 		a.issues(k, 57)
 	}
 }
@@ -270,7 +270,7 @@ func (a *alloc) fill(keys int) {
 func (a *alloc) requireNoGap(keys int, last terms.Seq) {
 	a.t.Helper()
 	for i := range keys {
-		if r := a.extend(uid(uint64(i)*10), 100); r.Refusal != state.OK || r.Floor != last || r.HoleTo != 0 {
+		if r := a.reserve(uid(uint64(i)*10), 100); r.Refusal != state.OK || r.Floor != last || r.GapTo != 0 {
 			a.t.Fatalf("%s, key %d after %d: %+v", a.node, i*10, last, r)
 		}
 	}
@@ -288,7 +288,7 @@ func TestMigratingKeysToAnotherSetAndBackSkipsNoNumbers(t *testing.T) {
 		}
 		w.requireSplit(80, keys)
 		b.requireNoGap(80, 57)
-		if r := a.extend(uid(0), 100); r.Refusal != state.RefusedRange {
+		if r := a.reserve(uid(0), 100); r.Refusal != state.RefusedRange {
 			t.Errorf("the source still raises: %+v", r)
 		}
 		for _, set := range []string{"s1", "s2"} {

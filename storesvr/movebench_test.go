@@ -84,8 +84,8 @@ func BenchmarkMove(b *testing.B) {
 		for k := at; k < at+2000; k++ {
 			key := terms.Key{Space: 1, Hi: k}
 			batch.Ops = append(batch.Ops,
-				state.Op{Kind: state.OpExtend, Key: key, Epoch: 1, Step: 10000},
-				state.Op{Kind: state.OpReturn, Key: key, Epoch: 1, Cur: terms.Seq(k%1000 + 1)})
+				state.Op{Kind: state.OpReserve, Key: key, Epoch: 1, Step: 10000},
+				state.Op{Kind: state.OpReleaseKey, Key: key, Epoch: 1, Cur: terms.Seq(k%1000 + 1)})
 		}
 		if _, err := n.group.Propose(context.Background(), batch); err != nil {
 			b.Fatal(err)

@@ -82,14 +82,14 @@ func TestKeysPausedForMigrationResumeIfOwnerDoesNotReleaseThemInTime(t *testing.
 		n := w.of["s1"].leader()
 		frozen := func() bool { return len(metaOf(t, n).Out) == 1 && metaOf(t, n).Out[1].Phase == state.OutFrozen }
 		testenv.Eventually(t, time.Second, "a freeze", frozen)
-		if r := a.extend(uid(0), 200); r.Refusal != state.RefusedFrozen {
+		if r := a.reserve(uid(0), 200); r.Refusal != state.RefusedFrozen {
 			t.Fatalf("raised while frozen: %+v", r)
 		}
 		took := testenv.Eventually(t, 10*time.Second, "a thaw", func() bool { return !frozen() })
 		if took < 2*time.Second || took > 4*time.Second {
 			t.Errorf("thawed after %v, the limit is %v", took, sets.FreezeTimeoutDefault)
 		}
-		testenv.Eventually(t, time.Second, "service", func() bool { return a.extend(uid(0), 200).Refusal == state.OK })
+		testenv.Eventually(t, time.Second, "service", func() bool { return a.reserve(uid(0), 200).Refusal == state.OK })
 		testenv.Eventually(t, time.Second, "the reason", func() bool {
 			m := w.status(id)
 			return m.State != "done" && strings.Contains(m.Reason, "vacate")
@@ -147,14 +147,14 @@ func TestSourceServesMigratingKeysAgainWhenTargetStaysUnreachable(t *testing.T) 
 			return p
 		}
 		testenv.Eventually(t, time.Second, "a seal", func() bool { return phase() == state.OutSealed })
-		if r := a.extend(uid(0), 200); r.Refusal != state.RefusedFrozen {
+		if r := a.reserve(uid(0), 200); r.Refusal != state.RefusedFrozen {
 			t.Fatalf("raised while sealed: %+v", r)
 		}
 		took := testenv.Eventually(t, time.Minute, "a thaw", func() bool { return phase() != state.OutSealed })
 		if phase() != state.OutThawed || took < sets.FreezeTimeoutDefault || took > 3*sets.FreezeTimeoutDefault {
 			t.Errorf("%v after %v, the limit of a freeze is %v", phase(), took, sets.FreezeTimeoutDefault)
 		}
-		if r := a.extend(uid(0), 200); r.Refusal != state.OK || r.HoleTo != 0 {
+		if r := a.reserve(uid(0), 200); r.Refusal != state.OK || r.GapTo != 0 {
 			t.Errorf("after the thaw: %+v", r)
 		}
 		if m := w.status(id); m.State == "done" || m.Parts != 0 || !strings.Contains(m.Reason, "s2") {
@@ -186,7 +186,7 @@ func TestAbortedMigrationLeavesRemainingKeysAtSource(t *testing.T) {
 		b.requireNoGap(int(m.Keys), 57)
 		w.requireSplit(m.Keys, 60)
 		for i := int(m.Keys); i < 60; i++ {
-			if r := a.extend(uid(uint64(i)*10), 200); r.Refusal != state.OK || r.HoleTo != 0 {
+			if r := a.reserve(uid(uint64(i)*10), 200); r.Refusal != state.OK || r.GapTo != 0 {
 				t.Fatalf("key %d: %+v", i*10, r)
 			}
 		}

@@ -18,11 +18,11 @@ func TestMigrationPreservesCounterIncreaseFromDataLossRecovery(t *testing.T) {
 			}
 		}
 		a, b := w.owner("s1"), w.owner("s2")
-		a.extend(uid(5), 100)
+		a.reserve(uid(5), 100)
 		w.await(w.move("s1", "s2", uids(0, 255)), time.Minute, "done")
 		w.await(w.move("s1", "s2", uids(512, 767)), time.Minute, "done")
 		for _, k := range []uint64{5, 6, 600} {
-			if r := b.extend(uid(k), 100); r.Refusal != state.OK || r.Floor != 1000 || r.HoleFrom != 1 || r.HoleTo != 1000 {
+			if r := b.reserve(uid(k), 100); r.Refusal != state.OK || r.Floor != 1000 || r.GapFrom != 1 || r.GapTo != 1000 {
 				t.Errorf("key %d in the other set: %+v", k, r)
 			}
 		}

@@ -145,7 +145,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 // the identity knows that before the state does.
 func (n *Node) bootstrapped() (yes bool) {
 	_ = n.group.Read(func(st *state.State) { yes = st.Meta.Genesis.Sections != 0 })
-	return yes || n.st.Identity.Identity().Founding != ""
+	return yes || n.st.Identity.Identity().BootstrapID != ""
 }
 
 func (n *Node) reportFailure() {

@@ -42,7 +42,7 @@ func TestSlowFollowerStopsAcceptingEntries(t *testing.T) {
 		defer keys.from.Store(0)
 		// Write about 16 MB in fewer entries than Raft's own queue can hold.
 		for range 100 {
-			w.extend(1<<31, 1<<31+10_000, 1<<50)
+			w.reserve(1<<31, 1<<31+10_000, 1<<50)
 			time.Sleep(time.Millisecond)
 		}
 		time.Sleep(100 * time.Millisecond)
@@ -62,7 +62,7 @@ func TestLargeStateIsSnapshottedLessOften(t *testing.T) {
 		snapshotsAfter := func(entries int, keys uint64) uint64 {
 			before := lead.group.Status().Taken
 			for range entries {
-				w.extend(0, keys, 100)
+				w.reserve(0, keys, 100)
 			}
 			time.Sleep(50 * time.Millisecond)
 			return lead.group.Status().Taken - before
@@ -78,7 +78,7 @@ func TestLeadersBulkWorkGivesWayToWaitingCallers(t *testing.T) {
 		a, l := g.owner("a1"), g.leader()
 		for _, waiting := range []uint32{0, 1} {
 			a.seq++
-			b := state.Batch{Session: 1, Incarnation: 1, Seq: a.seq, Ops: []state.Op{{Kind: state.OpExtend, Key: uid(1), Epoch: 1, Step: 10}}}
+			b := state.Batch{Session: 1, Incarnation: 1, Seq: a.seq, Ops: []state.Op{{Kind: state.OpReserve, Key: uid(1), Epoch: 1, Step: 10}}}
 			rep, err := executeAt(t.Context(), l.leader.Store(), &seqpb.ExecuteRequest{
 				ClusterId: a.welcome.ClusterId, Pass: a.welcome.Pass, Batch: codec.EncodeCommand(nil, b), Waiting: waiting,
 			})

@@ -17,8 +17,8 @@ import (
 func TestStoreReadReturnsCommittedCounterValues(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
-		a.extend(uid(5), 100)
-		if _, err := a.execute(state.Op{Kind: state.OpReturn, Key: uid(5), Epoch: 1, Cur: 9}); err != nil {
+		a.reserve(uid(5), 100)
+		if _, err := a.execute(state.Op{Kind: state.OpReleaseKey, Key: uid(5), Epoch: 1, Cur: 9}); err != nil {
 			t.Fatal(err)
 		}
 		rep, err := g.leader().leader.Store().Read(t.Context(), &seqpb.ReadRequest{ClusterId: a.welcome.ClusterId, Keys: []*seqpb.KeyRef{{Space: 1, Hi: 5}, {Space: 1, Hi: 6}}})

@@ -43,11 +43,11 @@ func (n *Node) Ready() error {
 		}
 		return fmt.Errorf("%w: it has just become the leader", ErrNotReady)
 	}
-	founded := false
-	if err := n.group.Read(func(st *state.State) { founded = st.Meta.Genesis.Sections != 0 }); err != nil {
+	bootstrapped := false
+	if err := n.group.Read(func(st *state.State) { bootstrapped = st.Meta.Genesis.Sections != 0 }); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
-	if !founded || n.cfg.Guard.Ready() != nil {
+	if !bootstrapped || n.cfg.Guard.Ready() != nil {
 		return fmt.Errorf("%w: it has not caught up with the leader yet", ErrNotReady)
 	}
 	return nil

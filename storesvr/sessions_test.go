@@ -15,8 +15,8 @@ import (
 func TestBatchesSentBeforeAllocSvrRestartAreRejectedAfterIt(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
-		a.extend(uid(1), 100)
-		old := state.Batch{Session: 1, Incarnation: 1, Seq: a.seq + 1, Ops: []state.Op{{Kind: state.OpReturn, Key: uid(1), Epoch: 1, Cur: 57}}}
+		a.reserve(uid(1), 100)
+		old := state.Batch{Session: 1, Incarnation: 1, Seq: a.seq + 1, Ops: []state.Op{{Kind: state.OpReleaseKey, Key: uid(1), Epoch: 1, Cur: 57}}}
 		a.crash()
 		h := hello("a1")
 		h.ResumeSession, h.ResumeIncarnation = 1, 1
@@ -26,7 +26,7 @@ func TestBatchesSentBeforeAllocSvrRestartAreRejectedAfterIt(t *testing.T) {
 		}
 		rep, err := executeBatch(g.leader(), a.welcome.ClusterId, old)
 		if err != nil || rep.Refusal != state.RefusedIncarnation {
-			t.Fatalf("the dead process's hand-back: %+v %v", rep, err)
+			t.Fatalf("the dead process's release: %+v %v", rep, err)
 		}
 	})
 }
@@ -142,7 +142,7 @@ func TestLeavingAllocSvrHandsOverSectionsWithoutGap(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a, b := g.pair()
 		k := a.anyKey()
-		a.extend(k, 100)
+		a.reserve(k, 100)
 		a.issues(k, 57)
 		a.pipe.up <- &seqpb.SessionUp{Leaving: &seqpb.Leaving{Reason: "test"}}
 		<-a.done
@@ -152,7 +152,7 @@ func TestLeavingAllocSvrHandsOverSectionsWithoutGap(t *testing.T) {
 		// The other AllocSvr has its own stream, so it may learn of its new sections slightly
 		// later.
 		testenv.Eventually(t, 100*time.Millisecond, "all sections with the other", func() bool { return b.owned() == 16 })
-		if r := b.extend(k, 10); r.Floor != 57 || r.HoleTo != 0 {
+		if r := b.reserve(k, 10); r.Floor != 57 || r.GapTo != 0 {
 			t.Fatalf("%+v", r)
 		}
 		for id := range metaOf(t, g.leader()).Sessions {
@@ -166,7 +166,7 @@ func TestLeavingAllocSvrHandsOverSectionsWithoutGap(t *testing.T) {
 func TestGracefulStopOfLastAllocSvrSkipsNoNumbers(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
-		a.extend(uid(5), 100)
+		a.reserve(uid(5), 100)
 		a.issues(uid(5), 3)
 		a.pipe.up <- &seqpb.SessionUp{Leaving: &seqpb.Leaving{}}
 		<-a.done
@@ -174,7 +174,7 @@ func TestGracefulStopOfLastAllocSvrSkipsNoNumbers(t *testing.T) {
 			t.Fatalf("no goodbye: %v", a.refusal)
 		}
 		b := g.owner("a1")
-		if r := b.extend(uid(5), 10); r.Floor != 3 || r.HoleTo != 0 {
+		if r := b.reserve(uid(5), 10); r.Floor != 3 || r.GapTo != 0 {
 			t.Fatalf("%+v", r)
 		}
 	})

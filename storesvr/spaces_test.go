@@ -55,7 +55,7 @@ func TestSwitchRecallsOnePieceOfKeysAtATime(t *testing.T) {
 			var ops []state.Op
 			for i := range uint64(1000) {
 				k := uid(batch*1000 + i)
-				ops = append(ops, state.Op{Kind: state.OpExtend, Key: k, Epoch: a.epoch(k.Section(16)), Step: 100})
+				ops = append(ops, state.Op{Kind: state.OpReserve, Key: k, Epoch: a.epoch(k.Section(16)), Step: 100})
 			}
 			if _, err := a.execute(ops...); err != nil {
 				t.Fatal(err)

@@ -36,8 +36,8 @@ func TestLeaderRefusesToResumeSessionFromStaleSharedMemory(t *testing.T) {
 		for _, bug := range []bool{false, true} {
 			simulate(t, 1, func(c *Config) { c.Bugs.TrustOldArena = bug }, func(t *testing.T, g *group) {
 				a := g.owner("a1")
-				a.extend(uid(1), 100)
-				a.extend(uid(1), 200)
+				a.reserve(uid(1), 100)
+				a.reserve(uid(1), 200)
 				time.Sleep(time.Second)
 				synctest.Wait() // let the leader receive any heartbeat that was just sent
 				a.crash()
@@ -67,7 +67,7 @@ func TestSetStopsServingWhenAllocSvrHasNewerStateThanStores(t *testing.T) {
 				a := g.attach(hello("a1"))
 				b := g.attach(hello("a2"))
 				testenv.Eventually(t, 20*time.Second, "sections for both", func() bool { return a.owned() == 8 && b.owned() == 8 })
-				a.extend(a.anyKey(), 100)
+				a.reserve(a.anyKey(), 100)
 				a.crash()
 				h := a.resumeHello()
 				newer(h)
@@ -87,7 +87,7 @@ func TestSetStopsServingWhenAllocSvrHasNewerStateThanStores(t *testing.T) {
 				d := g.attach(hello("a2"))
 				testenv.Eventually(t, 5*time.Second, "the reason", func() bool { _, dir := d.lastReceived(); return strings.Contains(dir.GetClosed(), "seqctl reopen") })
 				testenv.Eventually(t, 5*time.Second, "sections", func() bool { return d.owned() > 0 })
-				r, err := d.execute(state.Op{Kind: state.OpExtend, Key: d.anyKey(), Epoch: d.epoch(d.anyKey().Section(16)), Step: 10})
+				r, err := d.execute(state.Op{Kind: state.OpReserve, Key: d.anyKey(), Epoch: d.epoch(d.anyKey().Section(16)), Step: 10})
 				if err != nil || r.Results[0].Refusal != state.RefusedClosed {
 					t.Errorf("a raise in a closed set: %+v %v", r, err)
 				}
@@ -100,13 +100,13 @@ func TestLeaderRejectsDifferentBootstrapID(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		n := g.leader()
 		own := metaOf(t, n).Genesis
-		if own.Founding == "" {
+		if own.BootstrapID == "" {
 			t.Fatal("the set has no founding")
 		}
 		for _, each := range g.nodes {
 			testenv.Eventually(t, time.Second, "its founding", func() bool {
 				rep, err := each.leader.Store().Founding(t.Context(), &seqpb.FoundingRequest{})
-				return err == nil && rep.Founding == own.Founding && rep.ClusterId == own.ClusterID && rep.Set == testSet
+				return err == nil && rep.Founding == own.BootstrapID && rep.ClusterId == own.ClusterID && rep.Set == testSet
 			})
 		}
 		h := hello("a1")
@@ -119,9 +119,9 @@ func TestLeaderRejectsDifferentBootstrapID(t *testing.T) {
 				t.Errorf("got %+v (%v, %v)", r, err1, err2)
 			}
 		}
-		h.Founding = own.Founding
+		h.Founding = own.BootstrapID
 		b := g.attach(h)
-		if b.welcome.GetFounding() != own.Founding {
+		if b.welcome.GetFounding() != own.BootstrapID {
 			t.Errorf("welcome %+v, refusal %+v", b.welcome, b.refusal)
 		}
 	})

@@ -86,7 +86,7 @@ func transferToUnreachablePeers(t *testing.T) {
 		if lead := g.leader(); lead != first {
 			t.Fatalf("%s leads", lead.cfg.ID)
 		}
-		newWriter(t, first).extend(1, 2, 100)
+		newWriter(t, first).reserve(1, 2, 100)
 	})
 }
 

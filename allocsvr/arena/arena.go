@@ -57,9 +57,9 @@ type Bugs struct {
 // Identity identifies the cluster and the session that an arena's counters belong to.
 type Identity struct {
 	ClusterID string
-	// Founding is the bootstrap ID, which tells a Set apart from a recreated Set of the same name.
+	// BootstrapID is the bootstrap ID, which tells a Set apart from a recreated Set of the same name.
 	// It is empty if the stores have no such ID.
-	Founding    string
+	BootstrapID string
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
 	// Pass is the secret that authenticates the session.
@@ -163,7 +163,7 @@ func (a *Arena) Previous() (Identity, error) {
 }
 
 func (m *memory) identity() Identity {
-	return Identity{ClusterID: m.header.clusterID, Founding: m.header.founding, Session: m.header.session, Incarnation: m.header.incarnation, Pass: m.header.pass}
+	return Identity{ClusterID: m.header.clusterID, BootstrapID: m.header.bootstrapID, Session: m.header.session, Incarnation: m.header.incarnation, Pass: m.header.pass}
 }
 
 // Name returns the arena's file name, for use in messages.
@@ -236,7 +236,7 @@ func (a *Arena) Reset(id Identity, sections uint32, spaces []terms.Space) error 
 	a.verified = nil
 	a.retire()
 	b := body{
-		cluster: a.opts.Cluster, node: a.opts.Node, bootID: a.opts.BootID, clusterID: id.ClusterID, founding: id.Founding,
+		cluster: a.opts.Cluster, node: a.opts.Node, bootID: a.opts.BootID, clusterID: id.ClusterID, bootstrapID: id.BootstrapID,
 		session: id.Session, sections: sections, spaces: append([]terms.Space(nil), spaces...), pass: id.Pass,
 		originMS: clock.NewSteady(a.opts.Clock, 0).OriginMS,
 	}

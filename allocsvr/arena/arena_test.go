@@ -50,7 +50,7 @@ func TestKeysHaveIndependentCountersAcrossSpaces(t *testing.T) {
 		if _, ok := a.Find(k); ok {
 			t.Fatalf("%s is there too early", k)
 		}
-		ensure(t, a, k).Extend(terms.Seq(i*1000), terms.Seq(i*1000+100))
+		ensure(t, a, k).Reserve(terms.Seq(i*1000), terms.Seq(i*1000+100))
 	}
 	for i, k := range keys {
 		c, ok := a.Find(k)
@@ -82,7 +82,7 @@ func TestAddingInvalidKeyFails(t *testing.T) {
 func TestReopeningSectionRequiresHigherEpoch(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(5))
-	c.Extend(0, 10)
+	c.Reserve(0, 10)
 	a.CloseSection(0)
 	if e, closed := a.Section(0); e != 1 || !closed {
 		t.Fatal(e, closed)
@@ -168,7 +168,7 @@ func TestFreedMemoryIsReused(t *testing.T) {
 		for i := range uint64(400) {
 			c := ensure(t, a, uid((round*400+i)<<8))
 			wantCell(t, c, 0, 0, false)
-			c.Extend(0, 100)
+			c.Reserve(0, 100)
 		}
 		if round%2 == 0 {
 			for i := range uint64(400) {
@@ -202,15 +202,15 @@ func TestFreedPageIsNotReusedWhileReaderIsActive(t *testing.T) {
 	a := openArena(t, o)
 	inside := a.Guard().Enter()
 	old := ensure(t, a, uid(0))
-	old.Extend(0, 10)
+	old.Reserve(0, 10)
 	old.Close()
 	a.Free(uid(0))
 	oldName := ensure(t, a, name(t, "x"))
 	oldName.Close()
 	a.Free(name(t, "x"))
 	for i := range uint64(300) {
-		ensure(t, a, uid((i+1)<<8)).Extend(0, 10)
-		ensure(t, a, name(t, fmt.Sprint(i))).Extend(0, 10)
+		ensure(t, a, uid((i+1)<<8)).Reserve(0, 10)
+		ensure(t, a, name(t, fmt.Sprint(i))).Reserve(0, 10)
 	}
 	if _, _, r := old.Take(1); r != TakeClosed {
 		t.Fatal("the freed uid issues:", r)
@@ -256,7 +256,7 @@ func wantFull(t *testing.T, a *Arena, limit int64) {
 		}
 		// A full arena still serves its existing keys, and freeing a key lets a new one be added.
 		c := ensure(t, a, uid(0))
-		c.Extend(0, 10)
+		c.Reserve(0, 10)
 		if _, _, r := c.Take(1); r != TakeOK {
 			t.Fatal(r)
 		}
@@ -345,7 +345,7 @@ func TestResetDiscardsKeysAndEpochs(t *testing.T) {
 				o.Path = filepath.Join(t.TempDir(), "arena")
 			}
 			a := openArena(t, o)
-			ensure(t, a, uid(1)).Extend(0, 10)
+			ensure(t, a, uid(1)).Reserve(0, 10)
 			id := testIdentity
 			id.Session++
 			if err := a.Reset(id, 4, testSpaces[:1]); err != nil {
@@ -398,12 +398,12 @@ func TestFaultInjectionFlagsDisableTheirSafeguards(t *testing.T) {
 		o := testOptions(region.NewHeap("heap", 0))
 		o.Bugs.CloseWithoutBit = true
 		c := ensure(t, openArena(t, o), uid(1))
-		c.Extend(0, 10)
+		c.Reserve(0, 10)
 		c.Take(2)
 		if cur := c.Close(); cur != 2 {
 			t.Fatal(cur)
 		}
-		if !c.Extend(0, 10) {
+		if !c.Reserve(0, 10) {
 			t.Fatal("the bug is not there")
 		}
 	})
@@ -412,7 +412,7 @@ func TestFaultInjectionFlagsDisableTheirSafeguards(t *testing.T) {
 		o.Bugs.KeepSectionOpenable = true
 		a := openArena(t, o)
 		c := ensure(t, a, uid(1))
-		c.Extend(0, 10)
+		c.Reserve(0, 10)
 		a.CloseSection(0)
 		c.Close()
 		if err := a.OpenSection(0, 1); err != nil {
@@ -426,7 +426,7 @@ func TestFaultInjectionFlagsDisableTheirSafeguards(t *testing.T) {
 		h := region.NewHeap("heap", 0)
 		a := openArena(t, testOptions(h))
 		c := ensure(t, a, uid(1))
-		c.Extend(0, 10)
+		c.Reserve(0, 10)
 		c.w[0].Store(c.w[0].Load() ^ 4)
 		_ = a.Close(false)
 		o := testOptions(h)

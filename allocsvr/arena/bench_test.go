@@ -19,7 +19,7 @@ func BenchmarkTakeUniform(b *testing.B) {
 	a := openArena(b, o)
 	b.Cleanup(func() { _ = a.Close(true) })
 	for i := range uint64(keys) {
-		ensure(b, a, uid(i)).Extend(0, terms.MaxSeq)
+		ensure(b, a, uid(i)).Reserve(0, terms.MaxSeq)
 	}
 	for _, guarded := range []bool{false, true} {
 		for _, goroutines := range []int{1, 2} {
@@ -62,7 +62,7 @@ func BenchmarkTakeByKeys(b *testing.B) {
 			a := openArena(b, o)
 			defer func() { _ = a.Close(true) }()
 			for i := range keys {
-				ensure(b, a, uid(i)).Extend(0, terms.MaxSeq)
+				ensure(b, a, uid(i)).Reserve(0, terms.MaxSeq)
 			}
 			rng := rand.New(rand.NewPCG(1, 2))
 			for b.Loop() {
@@ -90,7 +90,7 @@ func BenchmarkNodeOfALargeSet(b *testing.B) {
 		b.Fatal(err)
 	}
 	for i := range uint64(keys) {
-		ensure(b, a, uid(i)).Extend(0, terms.MaxSeq)
+		ensure(b, a, uid(i)).Reserve(0, terms.MaxSeq)
 	}
 	b.Run("batch of 16", func(b *testing.B) {
 		rng := rand.New(rand.NewPCG(1, 2))
@@ -118,7 +118,7 @@ func BenchmarkNodeOfALargeSet(b *testing.B) {
 func BenchmarkTakeOneKey(b *testing.B) {
 	a := heapArena(b)
 	c := ensure(b, a, uid(1))
-	c.Extend(0, terms.MaxSeq)
+	c.Reserve(0, terms.MaxSeq)
 	for b.Loop() {
 		c.Take(1)
 	}
@@ -127,8 +127,8 @@ func BenchmarkTakeOneKey(b *testing.B) {
 func TestLookingUpAndIncrementingCounterMakeNoHeapAllocation(t *testing.T) {
 	a := heapArena(t)
 	u, n := uid(123), name(t, "room")
-	ensure(t, a, u).Extend(0, 1<<40)
-	ensure(t, a, n).Extend(0, 1<<40)
+	ensure(t, a, u).Reserve(0, 1<<40)
+	ensure(t, a, n).Reserve(0, 1<<40)
 	if allocs := testing.AllocsPerRun(1000, func() {
 		tok := a.Guard().Enter()
 		c, _ := a.Find(u)
@@ -149,8 +149,8 @@ func TestPrefetchingLookupFindsExistingKeysAndAddsNone(t *testing.T) {
 	}
 	a := heapArena(t)
 	u, n := uid(123), name(t, "room")
-	ensure(t, a, u).Extend(0, 10)
-	ensure(t, a, n).Extend(0, 20)
+	ensure(t, a, u).Reserve(0, 10)
+	ensure(t, a, n).Reserve(0, 20)
 	defer a.Guard().Enter().Exit()
 	for _, c := range []struct {
 		k     terms.Key
@@ -176,7 +176,7 @@ func TestStaleCounterHandleIssuesNoNumbersAfterSectionIsReassigned(t *testing.T)
 	a := heapArena(t)
 	u, n := uid(123), name(t, "room")
 	for _, k := range []terms.Key{u, n} {
-		ensure(t, a, k).Extend(0, 10)
+		ensure(t, a, k).Reserve(0, 10)
 		in := a.Guard().Enter()
 		cell, ok := a.Find(k)
 		sec := k.Section(testSections)
@@ -184,7 +184,7 @@ func TestStaleCounterHandleIssuesNoNumbersAfterSectionIsReassigned(t *testing.T)
 		if err := a.OpenSection(sec, epoch+1); err != nil || !ok {
 			t.Fatal(ok, err)
 		}
-		ensure(t, a, k).Extend(10, 20)
+		ensure(t, a, k).Reserve(10, 20)
 		if _, _, r := cell.Take(1); r != TakeClosed {
 			t.Errorf("%v: a cell of the earlier epoch gave %v", k, r)
 		}

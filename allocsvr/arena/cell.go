@@ -162,24 +162,24 @@ func (c Cell) decode(w, m uint64) (cur, max terms.Seq, closed bool) {
 	return terms.Seq(bound - rest), terms.Seq(bound), closed
 }
 
-// Extend applies a range reservation, which lets the key issue the numbers from floor+1 to bound.
+// Reserve applies a range reservation, which lets the key issue the numbers from floor+1 to bound.
 // It never lowers the counter. If the cell is closed, it changes nothing and returns false.
-func (c Cell) Extend(floor, bound terms.Seq) bool {
+func (c Cell) Reserve(floor, bound terms.Seq) bool {
 	defer c.lock().Unlock()
-	_, ok := c.extend(floor, bound, 0, nil)
+	_, ok := c.reserve(floor, bound, 0, nil)
 	return ok
 }
 
-// ExtendTake applies a key's first reservation and issues its first n numbers in one atomic step,
+// ReserveTake applies a key's first reservation and issues its first n numbers in one atomic step,
 // so that no other caller gets them. It returns 0 if the cell is closed or fewer than n numbers are
 // reserved.
-func (c Cell) ExtendTake(floor, bound terms.Seq, n uint64) (first terms.Seq) {
-	return c.ExtendTakeNoted(floor, bound, n, nil)
+func (c Cell) ReserveTake(floor, bound terms.Seq, n uint64) (first terms.Seq) {
+	return c.ReserveTakeNoted(floor, bound, n, nil)
 }
 
-// extend applies a range reservation. If it is the key's first reservation, extend also issues n
+// reserve applies a range reservation. If it is the key's first reservation, extend also issues n
 // numbers and returns the first of them. Otherwise it returns 0.
-func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.Seq, ok bool) {
+func (c Cell) reserve(floor, bound terms.Seq, n uint64, note *Note) (first terms.Seq, ok bool) {
 	c.dropGap()
 	w, m := c.w[0].Load(), c.w[1].Load()
 	cur, max, closed := c.decode(w, m)

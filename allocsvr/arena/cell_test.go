@@ -13,7 +13,7 @@ func TestCounterStopsAtReservedUpperBound(t *testing.T) {
 	if _, left, r := c.Take(1); r != TakeEmpty || left != 0 {
 		t.Fatalf("a fresh key gave %v, left %d", r, left)
 	}
-	c.Extend(0, 10)
+	c.Reserve(0, 10)
 	for want := terms.Seq(1); want <= 4; want++ {
 		first, left, r := c.Take(1)
 		if r != TakeOK || first != want || left != 10-want {
@@ -42,7 +42,7 @@ func TestCounterIsCorrectAcross48BitBoundaryAndNearMaximum(t *testing.T) {
 	a := heapArena(t)
 	for _, floor := range []terms.Seq{1<<48 - 3, 1<<48 - 1, 1 << 48, 5<<48 - 2, terms.MaxSeq - 8} {
 		c := ensure(t, a, uid(uint64(floor)))
-		c.Extend(floor, floor+8)
+		c.Reserve(floor, floor+8)
 		for i := terms.Seq(1); i <= 8; i++ {
 			wantCell(t, c, floor+i-1, floor+8, false)
 			first, left, r := c.Take(1)
@@ -59,25 +59,25 @@ func TestCounterIsCorrectAcross48BitBoundaryAndNearMaximum(t *testing.T) {
 func TestNumberOfReservedValuesPerKeyIsCappedAt48Bits(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(1))
-	c.Extend(7, terms.MaxSeq)
+	c.Reserve(7, terms.MaxSeq)
 	wantCell(t, c, 7, 7+valueMask, false)
 	if first, _, r := c.Take(1 << 47); first != 8 || r != TakeOK {
 		t.Fatal(first, r)
 	}
-	c.Extend(7, terms.MaxSeq)
+	c.Reserve(7, terms.MaxSeq)
 	wantCell(t, c, 7+1<<47, 7+1<<47+valueMask, false)
 }
 
 func TestExtendingRangeNeverLowersCounterOrReopensClosedKey(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(3))
-	c.Extend(100, 200)
+	c.Reserve(100, 200)
 	c.Take(50)
-	c.Extend(0, 150)
+	c.Reserve(0, 150)
 	wantCell(t, c, 150, 200, false)
-	c.Extend(100, 300)
+	c.Reserve(100, 300)
 	wantCell(t, c, 150, 300, false)
-	c.Extend(250, 260)
+	c.Reserve(250, 260)
 	wantCell(t, c, 250, 260, false)
 	if cur := c.Close(); cur != 250 {
 		t.Fatal(cur)
@@ -85,10 +85,10 @@ func TestExtendingRangeNeverLowersCounterOrReopensClosedKey(t *testing.T) {
 	if cur := c.Close(); cur != 250 {
 		t.Fatal("closing twice:", cur)
 	}
-	if c.Extend(250, 900) {
+	if c.Reserve(250, 900) {
 		t.Fatal("extended a closed key")
 	}
-	if first := c.ExtendTake(250, 900, 1); first != 0 {
+	if first := c.ReserveTake(250, 900, 1); first != 0 {
 		t.Fatal("took from a closed key:", first)
 	}
 	if _, _, r := c.Take(1); r != TakeClosed {
@@ -103,7 +103,7 @@ func TestKeyClosedBeforeItsFirstRangeArrivesIssuesNoNumbers(t *testing.T) {
 	if cur := c.Close(); cur != 0 {
 		t.Fatal(cur)
 	}
-	if c.Extend(10, 20) || c.ExtendTake(10, 20, 1) != 0 {
+	if c.Reserve(10, 20) || c.ReserveTake(10, 20, 1) != 0 {
 		t.Fatal("the late answer opened the key")
 	}
 	wantCell(t, c, 0, 0, true)
@@ -112,18 +112,18 @@ func TestKeyClosedBeforeItsFirstRangeArrivesIssuesNoNumbers(t *testing.T) {
 func TestFirstAllocationStartsRightAfterStoredValue(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(9))
-	if first := c.ExtendTake(500, 600, 3); first != 501 {
+	if first := c.ReserveTake(500, 600, 3); first != 501 {
 		t.Fatal(first)
 	}
 	wantCell(t, c, 503, 600, false)
-	if first := c.ExtendTake(500, 600, 1); first != 504 {
+	if first := c.ReserveTake(500, 600, 1); first != 504 {
 		t.Fatal("on a key already served:", first)
 	}
-	if first := c.ExtendTake(500, 600, 97); first != 0 {
+	if first := c.ReserveTake(500, 600, 97); first != 0 {
 		t.Fatal("past the bound:", first)
 	}
 	c = ensure(t, a, uid(10))
-	if first := c.ExtendTake(5, 10, 6); first != 0 {
+	if first := c.ReserveTake(5, 10, 6); first != 0 {
 		t.Fatal("past the bound:", first)
 	}
 	wantCell(t, c, 5, 10, false)
@@ -132,7 +132,7 @@ func TestFirstAllocationStartsRightAfterStoredValue(t *testing.T) {
 func TestUsingCorruptCounterPanics(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(9))
-	c.Extend(0, 100)
+	c.Reserve(0, 100)
 	c.w[0].Store(c.w[0].Load() ^ 1<<5)
 	for what, f := range map[string]func(){
 		"take": func() { c.Take(1) }, "load": func() { c.Load() }, "close": func() { c.Close() },
@@ -157,11 +157,11 @@ func TestCrashDuringCounterUpdateNeverRepeatsNumber(t *testing.T) {
 		stores       int
 		known        bool
 	}{
-		"first extend": {func(Cell) {}, func(c Cell) { c.Extend(5, 10) }, 5, 2, false},
-		"extend take":  {func(Cell) {}, func(c Cell) { c.ExtendTake(5, 10, 2) }, 5, 2, false},
-		"raise":        {func(c Cell) { c.Extend(0, 10); c.Take(4) }, func(c Cell) { c.Extend(2, 20) }, 4, 1, true},
-		"jump":         {func(c Cell) { c.Extend(0, 10); c.Take(4) }, func(c Cell) { c.Extend(15, 20) }, 4, 2, false},
-		"free":         {func(c Cell) { c.Extend(0, 10); c.Take(4); c.Close() }, func(c Cell) { c.clear() }, 4, 3, false},
+		"first extend": {func(Cell) {}, func(c Cell) { c.Reserve(5, 10) }, 5, 2, false},
+		"extend take":  {func(Cell) {}, func(c Cell) { c.ReserveTake(5, 10, 2) }, 5, 2, false},
+		"raise":        {func(c Cell) { c.Reserve(0, 10); c.Take(4) }, func(c Cell) { c.Reserve(2, 20) }, 4, 1, true},
+		"jump":         {func(c Cell) { c.Reserve(0, 10); c.Take(4) }, func(c Cell) { c.Reserve(15, 20) }, 4, 2, false},
+		"free":         {func(c Cell) { c.Reserve(0, 10); c.Take(4); c.Close() }, func(c Cell) { c.clear() }, 4, 3, false},
 		"use":          {func(c Cell) { c.clear() }, func(c Cell) { c.markUsed() }, 0, 2, false},
 	} {
 		t.Run(what, func(t *testing.T) {

@@ -28,7 +28,7 @@ func TestCellWithAGapIssuesNothingWithoutIt(t *testing.T) {
 		if from != tc.from || floor != tc.floor || bound != tc.wantBound {
 			t.Errorf("%+v: got %d, %d, %d", tc, from, floor, bound)
 		}
-		c.ExtendTake(floor, bound, 1)
+		c.ReserveTake(floor, bound, 1)
 		if from, _, _ := c.Gap(); from != 0 || c.SetGap(tc.from, tc.floor, tc.bound) {
 			t.Errorf("%+v: the cell has its gap again after a number", tc)
 		}
@@ -58,7 +58,7 @@ func TestCrashAtAnyWriteLeavesAWholeGapOrNone(t *testing.T) {
 		c := ensure(t, a, uid(1))
 		died = crashAtWrite(a, write, func() {
 			c.SetGap(3, 100, 110)
-			c.ExtendTake(100, 300, 150)
+			c.ReserveTake(100, 300, 150)
 		})
 		_ = a.Close(false)
 		c = ensure(t, reopen(t, o), uid(1))

@@ -15,7 +15,7 @@ import (
 func TestArenaFormatMatchesGoldenFiles(t *testing.T) {
 	g := golden.Open(t, "arena")
 	want := body{
-		cluster: "c", node: "a1", bootID: "boot", clusterID: "id", founding: "bootstrap",
+		cluster: "c", node: "a1", bootID: "boot", clusterID: "id", bootstrapID: "bootstrap",
 		session: 7, sections: 16, spaces: terms.DefaultSpaces(), pass: "secret",
 	}
 	r := region.NewHeap("golden", 1<<30)

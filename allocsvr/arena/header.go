@@ -51,12 +51,12 @@ var crcTable = crc64.MakeTable(crc64.ECMA)
 
 // body holds the header fields that change only when the arena is reset.
 type body struct {
-	cluster, node, bootID string
-	clusterID, founding   string
-	session               terms.SessionID
-	sections              uint32
-	spaces                []terms.Space
-	pass                  string
+	cluster, node, bootID  string
+	clusterID, bootstrapID string
+	session                terms.SessionID
+	sections               uint32
+	spaces                 []terms.Space
+	pass                   string
 	// originMS is the origin of the steady time by which the records are dated, or 0 for the wall clock.
 	originMS int64
 }
@@ -71,7 +71,7 @@ func (b body) encode() []byte {
 	d = str(d, b.node)
 	d = str(d, b.bootID)
 	d = str(d, b.clusterID)
-	d = str(d, b.founding)
+	d = str(d, b.bootstrapID)
 	d = binary.AppendUvarint(d, uint64(b.session))
 	d = binary.AppendUvarint(d, uint64(b.sections))
 	d = binary.AppendUvarint(d, uint64(len(b.spaces)))
@@ -113,7 +113,7 @@ func decodeBody(p []byte) (b body, err error) {
 		_, _ = r.Read(s)
 		return string(s)
 	}
-	b.cluster, b.node, b.bootID, b.clusterID, b.founding = str(), str(), str(), str(), str()
+	b.cluster, b.node, b.bootID, b.clusterID, b.bootstrapID = str(), str(), str(), str(), str()
 	b.session = terms.SessionID(num())
 	b.sections = uint32(num())
 	n := num()

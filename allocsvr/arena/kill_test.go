@@ -78,7 +78,7 @@ func takeUntilKilled(path string) {
 			switch r {
 			case TakeEmpty:
 				cur, _, _ := c.Load()
-				c.Extend(cur, cur+3)
+				c.Reserve(cur, cur+3)
 				continue
 			case TakeClosed:
 				cur, _, _ := c.Load()
@@ -95,7 +95,7 @@ func takeUntilKilled(path string) {
 		if c, err := a.Ensure(other); err != nil {
 			die(err)
 		} else if n%2 == 0 {
-			c.Extend(terms.Seq(n), terms.Seq(n+1))
+			c.Reserve(terms.Seq(n), terms.Seq(n+1))
 		} else {
 			a.Free(uid(1<<20 + (n-1)%1000<<8))
 		}
@@ -182,7 +182,7 @@ func TestKilledProcessesLoseNoNumber(t *testing.T) {
 			if closed {
 				c.Reopen(cur, cur+3)
 			} else if max == cur {
-				c.Extend(cur, cur+3)
+				c.Reserve(cur, cur+3)
 			}
 			first, _, r := c.Take(1)
 			if r != TakeOK || first != cur+1 {

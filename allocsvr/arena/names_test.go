@@ -53,7 +53,7 @@ func TestArenaMatchesMapModelUnderRandomOperations(t *testing.T) {
 						t.Fatal(err)
 					}
 					if _, ok := model[k]; !ok {
-						c.Extend(0, 1000)
+						c.Reserve(0, 1000)
 						model[k] = 0
 					}
 					if first, _, r := c.Take(1); r != TakeOK || first != model[k]+1 {
@@ -117,7 +117,7 @@ func TestFindSucceedsWhileOtherNamesAreAddedAndFreed(t *testing.T) {
 	const stay = 3000
 	key := func(i uint64) terms.Key { return terms.Key{Space: 2, Hi: i << 8, Lo: i * mulValue} }
 	for i := range uint64(stay) {
-		ensure(t, a, key(i)).Extend(0, 1<<40)
+		ensure(t, a, key(i)).Reserve(0, 1<<40)
 	}
 	stop := make(chan struct{})
 	var wg sync.WaitGroup

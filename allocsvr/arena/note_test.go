@@ -17,8 +17,8 @@ func TestIssuingNumbersAndRecordingRequestIDAreAtomicAcrossCrashes(t *testing.T)
 		act     func(c Cell, n *Note)
 		before  terms.Seq
 	}{
-		"take":        {func(c Cell) { c.Extend(0, 10); c.Take(4) }, func(c Cell, n *Note) { c.TakeNoted(2, n) }, 4},
-		"extend take": {func(Cell) {}, func(c Cell, n *Note) { c.ExtendTakeNoted(4, 14, 2, n) }, 4},
+		"take":        {func(c Cell) { c.Reserve(0, 10); c.Take(4) }, func(c Cell, n *Note) { c.TakeNoted(2, n) }, 4},
+		"extend take": {func(Cell) {}, func(c Cell, n *Note) { c.ReserveTakeNoted(4, 14, 2, n) }, 4},
 	} {
 		t.Run(what, func(t *testing.T) {
 			both, neither := 0, 0
@@ -84,7 +84,7 @@ func TestCrashRecoveryUndoesAllocationIfRequestIDCannotBeStored(t *testing.T) {
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
 	c := ensure(t, a, uid(1))
-	c.Extend(0, 10)
+	c.Reserve(0, 10)
 	crashAtWrite(a, 1, func() { c.TakeNoted(2, &Note{Key: uid(1), Commit: func(terms.Seq) {}}) })
 	_ = a.Close(false)
 	a, err := Open(testOptions(h))
@@ -110,7 +110,7 @@ func TestConcurrentCallsWithAndWithoutRequestIDsGetUniqueNumbers(t *testing.T) {
 	a := heapArena(t)
 	const each = 5000
 	c := ensure(t, a, uid(1))
-	c.Extend(0, 1<<40)
+	c.Reserve(0, 1<<40)
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	seen := map[terms.Seq]int{}

@@ -64,7 +64,7 @@ func TestArchivingArenaFileKeepsOnlyLatestCopy(t *testing.T) {
 	o := testOptions(nil)
 	o.Path = path
 	a := openArena(t, o)
-	ensure(t, a, uid(1)).Extend(0, 100)
+	ensure(t, a, uid(1)).Reserve(0, 100)
 	before, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -85,7 +85,7 @@ func TestArchivingArenaFileKeepsOnlyLatestCopy(t *testing.T) {
 		if _, ok := a.Find(uid(1)); ok {
 			t.Fatal("the key is still there")
 		}
-		ensure(t, a, uid(1)).Extend(0, 100)
+		ensure(t, a, uid(1)).Reserve(0, 100)
 	}
 	if left, _ := filepath.Glob(path + "*"); len(left) != 2 {
 		t.Errorf("there are %v", left)

@@ -132,11 +132,11 @@ func (c Cell) takeNoted(n uint64, note *Note) (first, left terms.Seq, r TakeResu
 	}
 }
 
-// ExtendTakeNoted is like ExtendTake, but also atomically stores a deduplication record, if one is
+// ReserveTakeNoted is like ReserveTake, but also atomically stores a deduplication record, if one is
 // given.
-func (c Cell) ExtendTakeNoted(floor, bound terms.Seq, n uint64, note *Note) (first terms.Seq) {
+func (c Cell) ReserveTakeNoted(floor, bound terms.Seq, n uint64, note *Note) (first terms.Seq) {
 	defer c.lock().Unlock()
-	first, ok := c.extend(floor, bound, n, note)
+	first, ok := c.reserve(floor, bound, n, note)
 	switch { // if the key was already initialized, issue the numbers in the normal way
 	case !ok || first != 0:
 	case note == nil:

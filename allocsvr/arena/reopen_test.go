@@ -17,7 +17,7 @@ func (c Cell) Reopen(floor, bound terms.Seq) {
 		closed = false
 	}
 	if !closed {
-		c.extend(floor, bound, 0, nil)
+		c.reserve(floor, bound, 0, nil)
 		return
 	}
 	c.setMax(sealMax(uint64(max(clampBound(cur, bound), cur))))

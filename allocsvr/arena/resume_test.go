@@ -23,14 +23,14 @@ func fill(t testing.TB, a *Arena) {
 		c := ensure(t, a, k)
 		switch i % 4 {
 		case 0:
-			c.Extend(0, 10000)
+			c.Reserve(0, 10000)
 			c.Take(uint64(57 + i))
 		case 1:
-			c.Extend(1<<50+7, 1<<50+10007)
+			c.Reserve(1<<50+7, 1<<50+10007)
 			c.Take(3)
 			c.Close()
 		case 2:
-			c.Extend(0, 1)
+			c.Reserve(0, 1)
 		case 3: // left uninitialized, as if its reservation were in flight
 		}
 	}
@@ -76,7 +76,7 @@ func TestResumedArenaCanAddAndFreeKeys(t *testing.T) {
 	model := map[terms.Key]terms.Seq{}
 	for i := range n {
 		k := name(t, fmt.Sprint(i))
-		ensure(t, a, k).Extend(terms.Seq(i), terms.Seq(i+100))
+		ensure(t, a, k).Reserve(terms.Seq(i), terms.Seq(i+100))
 		model[k] = terms.Seq(i)
 	}
 	for round := range 3 {
@@ -94,7 +94,7 @@ func TestResumedArenaCanAddAndFreeKeys(t *testing.T) {
 			a.Free(k)
 			delete(model, k)
 			k = name(t, fmt.Sprint("more", i))
-			ensure(t, a, k).Extend(7, 107)
+			ensure(t, a, k).Reserve(7, 107)
 			model[k] = 7
 		}
 		if got := a.Stats().Keys; got != int64(len(model)) {
@@ -298,7 +298,7 @@ func TestEveryBitFlipIsDetectedOrHarmless(t *testing.T) {
 			c := ensure(t, a, k)
 			floor := terms.Seq(i / 4 << 50)
 			if i%4 < 3 {
-				c.Extend(floor, floor+10000)
+				c.Reserve(floor, floor+10000)
 				c.Take(i * 57)
 			}
 			if i%2 == 1 {
@@ -309,7 +309,7 @@ func TestEveryBitFlipIsDetectedOrHarmless(t *testing.T) {
 	a.CloseSection(3)
 	a.Records.NoteSince(5, 1234567890123)
 	interrupted := ensure(t, a, uid(100))
-	interrupted.Extend(0, 10)
+	interrupted.Reserve(0, 10)
 	crashAtWrite(a, 4, func() {
 		interrupted.TakeNoted(2, &Note{Key: uid(100), Data: [3]uint64{1, 2, 3}, Commit: func(terms.Seq) {}})
 	})

@@ -21,7 +21,7 @@ func TestKeyAgeIncreasesWhileKeyIsIdle(t *testing.T) {
 	a := heapArena(t)
 	still, moving, room := uid(1), uid(2), name(t, "room")
 	for _, k := range []terms.Key{still, moving, room} {
-		ensure(t, a, k).Extend(0, 1000)
+		ensure(t, a, k).Reserve(0, 1000)
 	}
 	for look := range 6 {
 		got := ages(a, true)
@@ -42,13 +42,13 @@ func TestKeyAgeIncreasesWhileKeyIsIdle(t *testing.T) {
 func TestScanOfFreedPageFindsNoKeys(t *testing.T) {
 	a := heapArena(t)
 	for _, k := range []terms.Key{uid(1), name(t, "room")} {
-		ensure(t, a, k).Extend(0, 10)
+		ensure(t, a, k).Reserve(0, 10)
 		shelves := a.Shelves(k.Section(testSections))
 		if len(shelves) != 1 {
 			t.Fatalf("%d shelves", len(shelves))
 		}
 		a.Free(k)
-		ensure(t, a, uid(1<<20)).Extend(0, 10)
+		ensure(t, a, uid(1<<20)).Reserve(0, 10)
 		tok := a.Guard().Enter()
 		shelves[0].Look(true, func(h Held) { t.Errorf("key %v on a shelf that has gone", h.Key) })
 		tok.Exit()

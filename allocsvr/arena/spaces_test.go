@@ -21,11 +21,11 @@ func TestKeysOfAddedSpaceSurviveRestart(t *testing.T) {
 	if _, err := a.Ensure(names); err == nil {
 		t.Fatal("a key of a space that is not there")
 	}
-	ensure(t, a, uid(1)).Extend(0, 9)
+	ensure(t, a, uid(1)).Reserve(0, 9)
 	a.Know(more)
 	for i, k := range []terms.Key{names, uids, sparse} {
 		c := ensure(t, a, k)
-		c.Extend(0, 100)
+		c.Reserve(0, 100)
 		c.Take(uint64(i + 1))
 	}
 	if err := a.Close(false); err != nil {
@@ -69,7 +69,7 @@ func TestSparseUIDsAreStoredCompactlyAndSurviveRestart(t *testing.T) {
 	snowflake := func(i uint64) terms.Key { return uid(1_700_000_000_000<<22 + i<<22) }
 	for i := range uint64(n) {
 		c := ensure(t, a, snowflake(i))
-		c.Extend(0, 100)
+		c.Reserve(0, 100)
 		c.Take(i%7 + 1)
 	}
 	if b := a.Stats().Bytes; b > n*60 {

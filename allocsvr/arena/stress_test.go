@@ -18,7 +18,7 @@ type store struct {
 	held         bool
 }
 
-func (s *store) extend(cur terms.Seq) (floor, bound terms.Seq) {
+func (s *store) reserve(cur terms.Seq) (floor, bound terms.Seq) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.held {
@@ -33,7 +33,7 @@ func (s *store) release(t *testing.T, cur terms.Seq) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if cur < s.floor || cur > s.bound {
-		t.Errorf("handed back %d outside [%d, %d]", cur, s.floor, s.bound)
+		t.Errorf("released %d outside [%d, %d]", cur, s.floor, s.bound)
 	}
 	s.floor, s.bound, s.held = cur, cur, false
 }
@@ -82,15 +82,15 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 				return first
 			case TakeEmpty:
 				cur, max, _ := c.Load()
-				floor, bound := stores[i].extend(cur)
+				floor, bound := stores[i].reserve(cur)
 				if max == 0 && rng.IntN(2) == 0 {
-					if first := c.ExtendTake(floor, bound, n); first != 0 {
+					if first := c.ReserveTake(floor, bound, n); first != 0 {
 						return first
 					}
 				}
-				c.Extend(floor, bound)
+				c.Reserve(floor, bound)
 			case TakeClosed:
-				c.Reopen(stores[i].extend(0))
+				c.Reopen(stores[i].reserve(0))
 			}
 		}
 	}
@@ -153,7 +153,7 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 		if rng.IntN(2) == 0 {
 			a.Free(key(i))
 		} else if max != 0 {
-			c.Reopen(stores[i].extend(0))
+			c.Reopen(stores[i].reserve(0))
 		}
 	}
 	move := func(s terms.Section) {
@@ -204,7 +204,7 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 			tok := g.Enter()
 			if c, ok := a.Find(key(i)); ok {
 				if cur, max, closed := c.Load(); max != 0 && !closed {
-					c.Extend(stores[i].extend(cur))
+					c.Reserve(stores[i].reserve(cur))
 				}
 			}
 			tok.Exit()

@@ -191,7 +191,7 @@ func (v *Evicter) step(ctx context.Context) {
 		_ = v.cfg.Arena.Guard().Wait(ctx)
 	}
 	// This fails only if the node is shutting down.
-	_ = v.cfg.Queue.SubmitPiece(piece, storelink.HandBack, items)
+	_ = v.cfg.Queue.SubmitPiece(piece, storelink.Release, items)
 }
 
 // enter waits for the permission to evict keys, but not for so long that freed memory stays unused.
@@ -252,7 +252,7 @@ func (v *Evicter) scanShelf(sh arena.Shelf, now time.Duration, needsRoom bool) [
 	if len(v.picked) == 0 {
 		return nil
 	}
-	items := v.cfg.Table.All()[sh.Section()].HandBackIdle(v.picked)
+	items := v.cfg.Table.All()[sh.Section()].ReleaseIdle(v.picked)
 	v.closed += int64(len(items))
 	if whole {
 		v.leaving = append(v.leaving, v.closed)

@@ -116,16 +116,16 @@ type wait struct {
 	// onTimeout is the failure if time runs out in this state. Nil selects a generic one.
 	onTimeout *status.Failure
 
-	reservation *sections.Raise // in reserving
-	commit      *commit         // in committing
-	replay      *replay         // in replaying
+	reservation *sections.Reservation // in reserving
+	commit      *commit               // in committing
+	replay      *replay               // in replaying
 }
 
 // waitFor returns the state for an obstacle that the section table has reported.
 func waitFor(w sections.Wait) wait {
 	switch {
-	case w.Raise != nil:
-		return wait{state: reserving, end: w.End, reservation: w.Raise}
+	case w.Reservation != nil:
+		return wait{state: reserving, end: w.End, reservation: w.Reservation}
 	case w.End != nil:
 		return blockedUntil(w.End)
 	case w.Passing:

@@ -191,13 +191,13 @@ func (s *Issuer) readCommit(a *Ask, it *item) {
 
 func (s *Issuer) answerFromCommit(a *Ask, res *state.OpResult) {
 	t := s.cfg.Table
-	a.Result = Result{First: res.Floor + 1, Count: a.N, HoleFrom: res.HoleFrom, HoleTo: res.HoleTo}
+	a.Result = Result{First: res.Floor + 1, Count: a.N, GapFrom: res.GapFrom, GapTo: res.GapTo}
 	if a.ID != nil {
 		a.Replayed = res.Replayed
 		// Deduplication is guaranteed only from the latest of these start times.
 		a.Since = max(a.Since, s.cfg.Store.RequestsSince(), t.Spaces().EverExact(a.Key).RequestsSinceMS())
 	}
-	t.Committed(a.N, res.HoleTo != 0)
+	t.Committed(a.N, res.GapTo != 0)
 }
 
 // refusalFailure explains a refusal that this node cannot overcome by waiting.

@@ -139,10 +139,10 @@ func (a *Ask) unlockID() {
 type Result struct {
 	First terms.Seq
 	Count uint32
-	// HoleFrom and HoleTo are the ends of a gap: numbers just below First that may never have been
-	// issued. HoleTo is 0 if there is no gap.
-	HoleFrom, HoleTo terms.Seq
-	Replayed         bool
+	// GapFrom and GapTo are the ends of a gap: numbers just below First that may never have been
+	// issued. GapTo is 0 if there is no gap.
+	GapFrom, GapTo terms.Seq
+	Replayed       bool
 }
 
 // Prev is the number before First.

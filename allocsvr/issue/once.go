@@ -31,7 +31,7 @@ func (s *Issuer) lookUpID(a *Ask) requestid.Outcome {
 	case errors.Is(err, requestid.ErrNotReady): // The section is being handed over.
 	case err != nil:
 		a.Err = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%v", err)
-	case was.Kind == requestid.Hit && !was.AfterHole:
+	case was.Kind == requestid.Hit && !was.AfterGap:
 		a.Result = Result{First: was.First, Count: a.N, Replayed: true}
 	}
 	return was
@@ -70,7 +70,7 @@ func (s *Issuer) readReplay(a *Ask, it *item) {
 		return
 	}
 	a.Result = Result{First: r.first, Count: a.N, Replayed: true}
-	a.HoleFrom, a.HoleTo = gapBefore(r.gaps, r.first)
+	a.GapFrom, a.GapTo = gapBefore(r.gaps, r.first)
 }
 
 // gapBefore returns the gap that ends just before the given number, merged with adjacent gaps. It

@@ -122,13 +122,13 @@ func (s *Issuer) takeReserved(a *Ask) (answered bool) {
 // a reservation is withheld from take, under whose conditions this must be called.
 func (s *Issuer) takeAfterGap(in arena.Token, a *Ask, cell arena.Cell) (answered bool) {
 	first, gap, fail := s.cfg.Table.TakeFirst(in, a.Key, terms.Seq(a.N), func(floor, bound terms.Seq) (terms.Seq, *status.Failure) {
-		return a.extendTakeAndRecord(cell, floor, bound)
+		return a.reserveTakeAndRecord(cell, floor, bound)
 	})
 	switch {
 	case fail != nil:
 		a.Fail(fail)
 	case first != 0:
-		a.Result = Result{First: first, Count: a.N, HoleFrom: gap.From, HoleTo: gap.To}
+		a.Result = Result{First: first, Count: a.N, GapFrom: gap.From, GapTo: gap.To}
 		s.watches.issued(a)
 	default:
 		return false
@@ -136,12 +136,12 @@ func (s *Issuer) takeAfterGap(in arena.Token, a *Ask, cell arena.Cell) (answered
 	return true
 }
 
-// extendTakeAndRecord initializes a counter with its first reserved range and issues a.N numbers.
+// reserveTakeAndRecord initializes a counter with its first reserved range and issues a.N numbers.
 // It saves the request ID, if there is one, in the same atomic step.
-func (a *Ask) extendTakeAndRecord(cell arena.Cell, floor, bound terms.Seq) (first terms.Seq, fail *status.Failure) {
+func (a *Ask) reserveTakeAndRecord(cell arena.Cell, floor, bound terms.Seq) (first terms.Seq, fail *status.Failure) {
 	if !a.holdsIDLock() {
-		return cell.ExtendTake(floor, bound, uint64(a.N)), nil
+		return cell.ReserveTake(floor, bound, uint64(a.N)), nil
 	}
-	first, err := a.token.ExtendTake(cell, floor, bound, a.token.Now())
+	first, err := a.token.ReserveTake(cell, floor, bound, a.token.Now())
 	return first, tokenFailure(err)
 }

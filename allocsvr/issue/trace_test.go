@@ -264,8 +264,8 @@ func describe(asks []issue.Ask) string {
 		if a.Err != nil {
 			result = status.CodeText(status.CodeOf(a.Err))
 		}
-		if a.HoleTo != 0 {
-			result += fmt.Sprintf(" after the gap %d-%d", a.HoleFrom, a.HoleTo)
+		if a.GapTo != 0 {
+			result += fmt.Sprintf(" after the gap %d-%d", a.GapFrom, a.GapTo)
 		}
 		if a.Replayed {
 			result += " (replayed)"

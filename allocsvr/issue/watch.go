@@ -61,7 +61,7 @@ func (w *watches) leave() {
 // issued wakes the watchers of a key that has got numbers from memory.
 func (w *watches) issued(a *Ask) {
 	if m := w.monitor.Load(); m != nil {
-		m.index.Raise(a.Key, a.Prev()+terms.Seq(a.Count))
+		m.index.Reached(a.Key, a.Prev()+terms.Seq(a.Count))
 	}
 }
 

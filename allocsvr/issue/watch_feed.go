@@ -56,5 +56,5 @@ func (m *monitor) reportPage(page *seqpb.FeedPage) error {
 	if page.Restarted {
 		m.index.InvalidateAll(m.exact)
 	}
-	return changefeed.Each(page, m.index.Raise)
+	return changefeed.Each(page, m.index.Reached)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // A Raft index alone does not say which changes a watcher has seen. Each Set has its own indexes, a restore
-// reuses them and raises counters without a change in the feed, and the feed lacks what a key did in another
+// reuses them and advances counters without a change in the feed, and the feed lacks what a key did in another
 // Set or in an ordinary space. A position is therefore valid only within its history, a hash of all that.
 
 // histories returns the Set's origin, and the history of each space that has positions.

@@ -2,8 +2,8 @@ package issue
 
 // Every way in which a watched key can change, or stop being served here, reaches the index:
 //
-//	an allocation from memory       Raise, from take and takeAfterGap
-//	a commit in an exact space      Raise, from the feed (watch_feed.go)
+//	an allocation from memory       Reached, from take and takeAfterGap
+//	a commit in an exact space      Reached, from the feed (watch_feed.go)
 //	a feed that starts or restarts  Invalidate for the keys of exact spaces
 //	an advance at the owner         Invalidate for the key
 //	a handover or a takeover        Invalidate for the section's keys in ordinary spaces

@@ -109,7 +109,7 @@ func (set setting) pairs(c *client, in scope, a [][]byte) commandStatus {
 		values[i] = terms.Seq(to)
 	}
 	// A user who may not advance counters can use SET only to create new ones.
-	seedOnly := c.who.May(access.RaiseRule)
+	seedOnly := c.who.May(access.AdvanceRule)
 	if err := c.begin(dispatch.Advance).Expect(len(values)); err != nil {
 		return c.failRequest(set.failure(err))
 	}

@@ -138,12 +138,12 @@ func executeRequest(a *arena.Arena, token *Token, k terms.Key, n uint32, now uin
 		}
 		cur, max, _ := c.Load()
 		if max == 0 {
-			first, err := token.ExtendTake(c, cur, cur+terms.Seq(n)+5, now)
+			first, err := token.ReserveTake(c, cur, cur+terms.Seq(n)+5, now)
 			if err != nil || first != 0 {
 				return first, err
 			}
 		}
-		c.Extend(cur, cur+terms.Seq(n)+5)
+		c.Reserve(cur, cur+terms.Seq(n)+5)
 	}
 }
 

@@ -97,7 +97,7 @@ func BenchmarkBeginTake(b *testing.B) {
 	f := newFixture(b, 1<<17)
 	defer f.a.Guard().Enter().Exit()
 	c, _ := f.a.Ensure(uid(0))
-	c.Extend(0, terms.MaxSeq)
+	c.Reserve(0, terms.MaxSeq)
 	b.ReportAllocs()
 	i := uint64(0)
 	for b.Loop() {

@@ -37,24 +37,24 @@ type Entry struct {
 	First terms.Seq
 	Count uint32 // must be below 2^31, because the top bit is stored as a flag
 	At    uint64
-	// AfterHole is set if the numbers were the first after a gap. A retry must report the gap too,
+	// AfterGap is set if the numbers were the first after a gap. A retry must report the gap too,
 	// because the first response may have been lost.
-	AfterHole bool
+	AfterGap bool
 	// Space is the key's space.
 	Space terms.SpaceID
 }
 
-// afterHoleBit, the top bit of a stored count, marks the first numbers after a gap.
-const afterHoleBit = 1 << 31
+// afterGapBit, the top bit of a stored count, marks the first numbers after a gap.
+const afterGapBit = 1 << 31
 
-func countWord(n uint32, afterHole bool) uint32 {
-	if afterHole {
-		n |= afterHoleBit
+func countWord(n uint32, afterGap bool) uint32 {
+	if afterGap {
+		n |= afterGapBit
 	}
 	return n
 }
 
-func (e Entry) countWord() uint32 { return countWord(e.Count, e.AfterHole) }
+func (e Entry) countWord() uint32 { return countWord(e.Count, e.AfterGap) }
 
 // A page has a 4-word header, followed by records of 4 words each:
 //
@@ -138,8 +138,8 @@ func readEntry(w *entryMem, base, salt uint64) (e Entry, used, ok bool) {
 	meta := w[3].Load()
 	e = Entry{
 		Digest: Digest{A: w[0].Load(), B: b & lowBits48},
-		First:  terms.Seq(w[2].Load()), Count: uint32(meta) &^ afterHoleBit, At: base + meta>>32,
-		AfterHole: meta&afterHoleBit != 0,
+		First:  terms.Seq(w[2].Load()), Count: uint32(meta) &^ afterGapBit, At: base + meta>>32,
+		AfterGap: meta&afterGapBit != 0,
 	}
 	good := e.First != 0 && e.First <= terms.MaxSeq && e.Count != 0
 	return e, true, good && b>>48 == checkEntry(e.A, e.B, uint64(e.First), meta, salt)

@@ -271,7 +271,7 @@ func (t *Window) commitIntent(in arena.Intent) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	d := Digest{in.Data[0], in.Data[1] & lowBits48}
-	at, afterHole := in.Data[2]&^(1<<63), in.Data[2]>>63 != 0
+	at, afterGap := in.Data[2]&^(1<<63), in.Data[2]>>63 != 0
 	if t.records.Life(s.no) != s.generation {
 		s.load()
 	}
@@ -282,7 +282,7 @@ func (t *Window) commitIntent(in arena.Intent) error {
 	if err != nil {
 		return err
 	}
-	r.write(d, in.First, countWord(uint32(in.N), afterHole), at)
+	r.write(d, in.First, countWord(uint32(in.N), afterGap), at)
 	r.p.reserved--
 	s.index.put(d.A, locationOf(r.p.ord, r.entry), s.digestA)
 	return nil

@@ -411,7 +411,7 @@ func TestCacheMatchesMapModelUnderRandomOperations(t *testing.T) {
 						if err != nil {
 							t.Fatal(err)
 						}
-						c.Extend(cur, cur+1)
+						c.Reserve(cur, cur+1)
 					}
 				}
 			},

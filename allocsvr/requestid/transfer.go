@@ -178,12 +178,12 @@ func DecodeExport(b []byte) (Export, error) {
 	e.Entries = slices.Grow(e.Entries, n)
 	for p := body[exportHead:]; len(p) > 0; p = p[exportEntry:] {
 		r := Entry{
-			Digest:    Digest{A: binary.LittleEndian.Uint64(p), B: binary.LittleEndian.Uint64(p[8:])},
-			First:     terms.Seq(binary.LittleEndian.Uint64(p[16:])),
-			Count:     binary.LittleEndian.Uint32(p[24:]) &^ afterHoleBit,
-			At:        binary.LittleEndian.Uint64(p[28:]),
-			Space:     terms.SpaceID(binary.LittleEndian.Uint16(p[36:])),
-			AfterHole: binary.LittleEndian.Uint32(p[24:])&afterHoleBit != 0,
+			Digest:   Digest{A: binary.LittleEndian.Uint64(p), B: binary.LittleEndian.Uint64(p[8:])},
+			First:    terms.Seq(binary.LittleEndian.Uint64(p[16:])),
+			Count:    binary.LittleEndian.Uint32(p[24:]) &^ afterGapBit,
+			At:       binary.LittleEndian.Uint64(p[28:]),
+			Space:    terms.SpaceID(binary.LittleEndian.Uint16(p[36:])),
+			AfterGap: binary.LittleEndian.Uint32(p[24:])&afterGapBit != 0,
 		}
 		if r.B > lowBits48 || r.First == 0 || r.First > terms.MaxSeq || r.Count == 0 || r.At > lowBits48 {
 			return Export{}, fmt.Errorf("deduplication cache: entry %d is invalid", len(e.Entries))

@@ -89,7 +89,7 @@ func TestImportIntoFullCacheShortensRetention(t *testing.T) {
 }
 
 func TestDecodeExportRejectsInvalidInput(t *testing.T) {
-	good := Export{Since: start, Entries: []Entry{{Digest: Digest{1, 2}, First: 3, Count: 4, At: start, AfterHole: true}}}.Append(nil)
+	good := Export{Since: start, Entries: []Entry{{Digest: Digest{1, 2}, First: 3, Count: 4, At: start, AfterGap: true}}}.Append(nil)
 	for what, b := range map[string][]byte{
 		"nothing": nil, "short": good[:10], "cut": good[:len(good)-1],
 		"flipped":  append([]byte{exportVersion}, append([]byte{good[1] ^ 1}, good[2:]...)...),
@@ -118,7 +118,7 @@ func TestExportKeepsItsEncoding(t *testing.T) {
 
 func FuzzDecodeExport(f *testing.F) {
 	f.Add(Export{}.Append(nil))
-	f.Add(Export{Since: start, Entries: []Entry{{Digest: Digest{1, 2}, First: 3, Count: 4, At: start, AfterHole: true}}}.Append(nil))
+	f.Add(Export{Since: start, Entries: []Entry{{Digest: Digest{1, 2}, First: 3, Count: 4, At: start, AfterGap: true}}}.Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, err := DecodeExport(b)
 		if err != nil {

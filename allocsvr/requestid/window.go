@@ -157,10 +157,10 @@ const (
 type Outcome struct {
 	Kind  Kind
 	First terms.Seq // first number of the cached response, if Kind is Hit
-	// AfterHole is true if the cached response reported a gap before its numbers.
-	AfterHole bool
-	Token     *Token          // set if Kind is Miss
-	Original  <-chan struct{} // if Kind is Busy, closed when the original request ends
+	// AfterGap is true if the cached response reported a gap before its numbers.
+	AfterGap bool
+	Token    *Token          // set if Kind is Miss
+	Original <-chan struct{} // if Kind is Busy, closed when the original request ends
 	// Since is a time in Unix ms. The cache holds every response for the key's section and space
 	// from that time onward.
 	Since uint64
@@ -183,7 +183,7 @@ func (t *Window) Begin(no terms.Section, key terms.Key, id ID, n uint32, now uin
 			if e.Count != n {
 				return Outcome{}, &MismatchError{Key: key, Was: e.Count, Want: n}
 			}
-			return Outcome{Kind: Hit, First: e.First, AfterHole: e.AfterHole, Since: since}, nil
+			return Outcome{Kind: Hit, First: e.First, AfterGap: e.AfterGap, Since: since}, nil
 		}
 		s.forget(at, d) // drop the expired record, so that the request is not recorded twice
 	}
@@ -261,7 +261,7 @@ func (t *Window) Stats() Stats {
 const pageBytes = 240
 
 // Token represents a new request that its holder must execute. The holder must call Take or
-// ExtendTake until one succeeds, or call Abort. Only one goroutine may use a Token at a time.
+// ReserveTake until one succeeds, or call Abort. Only one goroutine may use a Token at a time.
 type Token struct {
 	s          *section
 	generation uint64
@@ -285,18 +285,18 @@ func (k *Token) Take(c arena.Cell, now uint64) (first, left terms.Seq, r arena.T
 	return first, left, r, err
 }
 
-// ExtendTake is like Token.Take, but first gives the key its newly reserved range. Use it for the
+// ReserveTake is like Token.Take, but first gives the key its newly reserved range. Use it for the
 // first allocation after a gap, so that a retry also reports the gap. It returns 0 if it issued no
 // numbers.
-func (k *Token) ExtendTake(c arena.Cell, floor, bound terms.Seq, now uint64) (first terms.Seq, err error) {
+func (k *Token) ReserveTake(c arena.Cell, floor, bound terms.Seq, now uint64) (first terms.Seq, err error) {
 	err = k.noted(now, true, func(n *arena.Note) terms.Seq {
-		first = c.ExtendTakeNoted(floor, bound, uint64(k.n), n)
+		first = c.ReserveTakeNoted(floor, bound, uint64(k.n), n)
 		return first
 	})
 	return first, err
 }
 
-func (k *Token) noted(now uint64, afterHole bool, take func(*arena.Note) terms.Seq) error {
+func (k *Token) noted(now uint64, afterGap bool, take func(*arena.Note) terms.Seq) error {
 	if k.ended {
 		return ErrMoved
 	}
@@ -308,8 +308,8 @@ func (k *Token) noted(now uint64, afterHole bool, take func(*arena.Note) terms.S
 	// calls it with the key's counter locked.
 	first := take(&arena.Note{
 		Key:    k.key,
-		Data:   [3]uint64{k.digest.A, k.digest.B, intentTime(now, afterHole)},
-		Commit: func(first terms.Seq) { r.write(k.digest, first, countWord(k.n, afterHole), now) },
+		Data:   [3]uint64{k.digest.A, k.digest.B, intentTime(now, afterGap)},
+		Commit: func(first terms.Seq) { r.write(k.digest, first, countWord(k.n, afterGap), now) },
 	})
 	if first == 0 {
 		k.s.unreserve(k.generation, r)
@@ -322,8 +322,8 @@ func (k *Token) noted(now uint64, afterHole bool, take func(*arena.Note) terms.S
 
 // intentTime packs a request's timestamp and a flag into one word, which is saved for crash
 // recovery. The flag (the top bit) means that the reply must report a gap.
-func intentTime(now uint64, afterHole bool) uint64 {
-	if afterHole {
+func intentTime(now uint64, afterGap bool) uint64 {
+	if afterGap {
 		now |= 1 << 63
 	}
 	return now

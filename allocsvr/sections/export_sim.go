@@ -24,15 +24,15 @@ func (t *Table) MayIssue(k terms.Key) bool {
 	}
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
-	_, hole := sec.holes[k]
-	return hole && sec.phase == Serving
+	_, gap := sec.gaps[k]
+	return gap && sec.phase == Serving
 }
 
 // UnderWay returns the key's in-flight range reservation, or nil if there is none.
 func (sec *Section) UnderWay(k terms.Key) storelink.Item {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
-	if r := sec.raises[k]; r != nil && r.carrier != nil {
+	if r := sec.reservations[k]; r != nil && r.carrier != nil {
 		return r.carrier
 	}
 	return nil

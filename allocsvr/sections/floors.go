@@ -246,7 +246,7 @@ func (r *floorRecord) Fill(op *state.Op) bool {
 		return false
 	}
 	cur, bound, closed := cell.Load()
-	*op = state.Op{Kind: state.OpExtend, Epoch: r.epoch, Key: r.key, Cur: cur, Step: 1}
+	*op = state.Op{Kind: state.OpReserve, Epoch: r.epoch, Key: r.key, Cur: cur, Step: 1}
 	return bound != 0 && !closed && cur == r.cur
 }
 

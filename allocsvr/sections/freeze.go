@@ -22,7 +22,7 @@ import (
 //  1. It blocks the range in memory, so that new calls for its keys wait.
 //  2. It waits until the calls that are already running have left the arena guard.
 //  3. It closes each key of the range in the arena, which yields the key's exact last number.
-//  4. It sends that number to the stores, in one OpReturn for each key.
+//  4. It sends that number to the stores, in one OpReleaseKey for each key.
 //  5. It frees each key's memory once the stores have acknowledged the key's release.
 //  6. It sends one OpVacate, which states that this session holds no key of the range any more.
 //
@@ -33,7 +33,7 @@ import (
 // The following events can coincide with these steps. Each is safe for the reason given.
 //
 //   - A reservation is in flight. Once the range is blocked, the node requests no reservation, and does not make the
-//     numbers of a reply available to callers (Raise.wanted). The key's floor in the stores is then exactly the last
+//     numbers of a reply available to callers (Reservation.wanted). The key's floor in the stores is then exactly the last
 //     number that this process issued. No gap results, whether or not the range migrates.
 //   - A key has a gap that no caller has been told of yet. Such a key has issued nothing above its floor, so the node
 //     releases it at that floor. The key's next owner reports the gap.
@@ -86,7 +86,7 @@ func (k *manager) freezeRanges(ctx context.Context) {
 		case freezeStuck:
 			log.Error("frozen range is not released, since the store group's records contradict the arena", zap.Int("keys", f.found.contradicted))
 		}
-		if k.t.cfg.Queue.Submit(storelink.HandBack, items...) != nil {
+		if k.t.cfg.Queue.Submit(storelink.Release, items...) != nil {
 			return
 		}
 	}
@@ -116,7 +116,7 @@ func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 				l.contradicted++
 			default:
 				ev := sec.returning[key]
-				if _, hole := sec.holes[key]; ev == nil && !hole {
+				if _, gap := sec.gaps[key]; ev == nil && !gap {
 					if _, bound, _ := c.Load(); bound == 0 {
 						// The key has no reserved numbers and no unreported gap, so the stores have nothing to
 						// learn, and it can be freed at once.

@@ -34,12 +34,12 @@ func TestMigratingRangeIsReleasedOnlyAfterEveryKeyIsReleased(t *testing.T) {
 		}
 		for _, ev := range c.found.closed {
 			if f.collectReleases() {
-				t.Fatalf("%+v: a hand-back is not waited for", c.found)
+				t.Fatalf("%+v: a release is not waited for", c.found)
 			}
 			close(ev.done)
 		}
 		if !f.collectReleases() || f.phase != c.after {
-			t.Fatalf("%+v: phase %d after the hand-backs, want %d", c.found, f.phase, c.after)
+			t.Fatalf("%+v: phase %d after the releases, want %d", c.found, f.phase, c.after)
 		}
 	}
 	f.phase, f.found = freezeBlocked, rangeScan{}

@@ -17,7 +17,7 @@ import (
 //
 //	close    close the key in the arena, which yields its exact last number
 //	guard    wait until callers that may hold its cell have left the guard
-//	return   send one OpReturn
+//	return   send one OpReleaseKey
 //	free     free the key's memory once the stores have acknowledged
 //
 // The next call for the key reserves a new range that starts after the last number.
@@ -45,17 +45,17 @@ type keyRelease struct {
 	freed bool
 }
 
-// HandBackIdle starts evicting the given keys and returns the operations that release their unused
+// ReleaseIdle starts evicting the given keys and returns the operations that release their unused
 // numbers. It skips keys that cannot be released now. The caller must hold the arena guard. Before
 // submitting the operations, it must exit the guard and call Guard.Wait.
-func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
+func (sec *Section) ReleaseIdle(held []arena.Held) (items []storelink.Item) {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
 	if !sec.serving() {
 		return nil
 	}
 	for _, h := range held {
-		if sec.raises[h.Key] != nil || sec.returning[h.Key] != nil || sec.contradicted[h.Key] {
+		if sec.reservations[h.Key] != nil || sec.returning[h.Key] != nil || sec.contradicted[h.Key] {
 			continue
 		}
 		// Look the key up again, because it may have been evicted and reloaded since the caller's
@@ -67,7 +67,7 @@ func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
 		if _, bound, _ := cell.Load(); bound == 0 {
 			// The key has no reserved numbers to release. If it has a gap that no caller has seen
 			// yet, the stores report the gap again with the next reservation.
-			delete(sec.holes, h.Key)
+			delete(sec.gaps, h.Key)
 			sec.t.cfg.Arena.Free(h.Key)
 			continue
 		}
@@ -82,15 +82,15 @@ func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
 func (sec *Section) closeKey(k terms.Key, c arena.Cell) *keyRelease {
 	ev := &keyRelease{sec: sec, key: k, epoch: sec.epoch, done: make(chan struct{})}
 	bugs := &sec.t.cfg.Bugs
-	if bugs.HandBackBeforeClose {
+	if bugs.ReleaseBeforeClose {
 		ev.cur, _, _ = c.Load()
 	} else {
 		ev.cur = c.Close()
 	}
-	if h, ok := sec.holes[k]; ok {
+	if h, ok := sec.gaps[k]; ok {
 		// Nothing was issued from the key's new reservation, so release the whole reservation.
 		ev.cur = h.floor
-		delete(sec.holes, k)
+		delete(sec.gaps, k)
 	}
 	sec.t.cfg.Count.Returning.Add(1)
 	if bugs.ForgetBeforeAck {
@@ -111,7 +111,7 @@ func (ev *keyRelease) Fill(op *state.Op) bool {
 		return false
 	}
 	ev.sent = true
-	*op = state.Op{Kind: state.OpReturn, Epoch: ev.epoch, Key: ev.key, Cur: ev.cur}
+	*op = state.Op{Kind: state.OpReleaseKey, Epoch: ev.epoch, Key: ev.key, Cur: ev.cur}
 	return true
 }
 
@@ -209,8 +209,8 @@ func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advan
 		return nil, Wait{}, ErrUntrusted
 	case sec.returning[k] != nil:
 		return nil, Wait{End: sec.returning[k].done}, nil
-	case sec.raises[k] != nil:
-		return nil, Wait{End: sec.raises[k].done}, nil
+	case sec.reservations[k] != nil:
+		return nil, Wait{End: sec.reservations[k].done}, nil
 	}
 	defer t.cfg.Arena.Guard().Enter().Exit()
 	a := &Advance{to: to, ifNone: ifNone}
@@ -219,7 +219,7 @@ func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advan
 		switch {
 		case bound == 0:
 			// The key has no reservation on this node, so the stores know all its issued numbers.
-			delete(sec.holes, k)
+			delete(sec.gaps, k)
 			sec.t.cfg.Arena.Free(k)
 		case !release && !closed && (to <= cur || ifNone && cur > 0):
 			a.Before, a.Now, a.Existed, a.Settled = cur, cur, true, true
@@ -249,7 +249,7 @@ func (t *Table) SendAdvances(all []*Advance) {
 	// This wait cannot be canceled, because the keys stay blocked until their operations are
 	// submitted.
 	_ = t.cfg.Arena.Guard().Wait(context.Background())
-	if t.cfg.Queue.Submit(storelink.HandBack, items...) != nil {
+	if t.cfg.Queue.Submit(storelink.Release, items...) != nil {
 		for _, it := range items {
 			it.Done(state.OpResult{}, storelink.ErrClosed)
 		}
@@ -293,7 +293,7 @@ func (a *advanceItem) answer(res state.OpResult) (state.OpResult, error) {
 	a.Existed = res.Existed
 	switch res.Refusal {
 	case state.OK:
-		a.Before, a.Now, a.Settled = max(res.HoleFrom, 1)-1, res.Floor, true
+		a.Before, a.Now, a.Settled = max(res.GapFrom, 1)-1, res.Floor, true
 	case state.RefusedLower:
 		a.Before, a.Now, a.Settled = res.Floor, res.Floor, true
 		if a.ifNone && a.sent > 1 && res.Floor == a.to {

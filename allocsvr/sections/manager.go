@@ -171,7 +171,7 @@ func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 	}
 	k.dropAll(ctx, dropped)
 
-	var handBack []terms.Section
+	var toRelease []terms.Section
 	for i := range k.t.sections {
 		no := k.t.sections[i].no
 		e, ok := owned[no]
@@ -179,7 +179,7 @@ func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 			continue
 		}
 		if k.open(ctx, no, e, parcels[no]); k.wantsRelease(no, e, revoked[no]) {
-			handBack = append(handBack, no)
+			toRelease = append(toRelease, no)
 		}
 	}
 	k.takeovers.add(d.Lost)
@@ -192,7 +192,7 @@ func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 	if k.carrier != nil {
 		k.carrier.Plan(next)
 	}
-	k.startReleases(ctx, handBack, next)
+	k.startReleases(ctx, toRelease, next)
 	k.freezeRanges(ctx)
 }
 
@@ -243,8 +243,8 @@ func (sec *Section) start(e terms.Epoch) bool {
 		return false
 	}
 	sec.phase, sec.epoch = Serving, e
-	sec.raises = map[terms.Key]*Raise{}
-	sec.holes = map[terms.Key]Hole{}
+	sec.reservations = map[terms.Key]*Reservation{}
+	sec.gaps = map[terms.Key]Gap{}
 	sec.returning = map[terms.Key]*keyRelease{}
 	sec.contradicted = nil
 	sec.open.Store(true)
@@ -258,7 +258,7 @@ func (sec *Section) shut() {
 	defer sec.mu.Unlock()
 	sec.open.Store(false)
 	sec.phase = Closing
-	sec.holes = nil
+	sec.gaps = nil
 }
 
 func (sec *Section) markAbsent() {
@@ -266,7 +266,7 @@ func (sec *Section) markAbsent() {
 	defer sec.mu.Unlock()
 	sec.open.Store(false)
 	sec.phase = Absent
-	sec.holes = nil
+	sec.gaps = nil
 }
 
 // ownershipLost stops serving a section after the stores rejected this node as its owner, without

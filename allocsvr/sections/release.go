@@ -90,7 +90,7 @@ func (k *manager) startReleases(ctx context.Context, secs []terms.Section, next 
 
 func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map[terms.Section]requestid.Target) {
 	bugs := &k.t.cfg.Bugs
-	if !bugs.HandBackBeforeClose {
+	if !bugs.ReleaseBeforeClose {
 		for _, no := range secs {
 			k.t.sections[no].shut()
 			k.log.Debug("section shut", zap.Uint32("section", uint32(no)))
@@ -119,7 +119,7 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 				Delivered: func(to terms.SessionID) { rel.sentTo = to },
 				Then:      func() { k.submit(items...) },
 			})
-		} else if k.t.cfg.Queue.Submit(storelink.HandBack, items...) != nil {
+		} else if k.t.cfg.Queue.Submit(storelink.Release, items...) != nil {
 			return
 		}
 	}
@@ -153,7 +153,7 @@ func (k *manager) released(ctx context.Context, rel *release) {
 		k.handleInconsistent(rel.sec, log)
 		return
 	}
-	if k.t.cfg.Bugs.HandBackBeforeClose {
+	if k.t.cfg.Bugs.ReleaseBeforeClose {
 		k.t.sections[rel.sec].shut()
 	}
 	log.Debug("section released", zap.Uint64("keys", rel.packed))

@@ -24,9 +24,9 @@ import (
 // numbers, or if concurrent calls used up the numbers reserved for that call (see Acquire). A key
 // therefore holds at most one step of unissued numbers, plus those reserved for such calls.
 
-// Raise is a request to the stores to reserve a range of numbers for one key. The section's lock
+// Reservation is a request to the stores to reserve a range of numbers for one key. The section's lock
 // guards all fields except sec, key and epoch.
-type Raise struct {
+type Reservation struct {
 	sec   *Section
 	key   terms.Key
 	epoch terms.Epoch
@@ -54,23 +54,23 @@ type Raise struct {
 // reserve queues a high-priority reservation for a waiting caller. The caller must hold sec.mu, and
 // the section must be serving.
 func (sec *Section) reserve(k terms.Key, need, spare terms.Seq) (Wait, *status.Failure) {
-	e := sec.raises[k]
+	e := sec.reservations[k]
 	if e == nil {
-		e = &Raise{sec: sec, key: k, epoch: sec.epoch, done: make(chan struct{})}
-		sec.raises[k] = e
+		e = &Reservation{sec: sec, key: k, epoch: sec.epoch, done: make(chan struct{})}
+		sec.reservations[k] = e
 	}
 	e.need, e.spare = max(e.need, need), max(e.spare, spare)
 	if !e.urgent {
 		switch err := sec.t.cfg.Queue.Submit(storelink.Urgent, &ticket{e: e}); {
 		case err == nil:
 			e.urgent, e.queued = true, true
-			sec.t.cfg.Count.Raises.Add(1)
+			sec.t.cfg.Count.Reservations.Add(1)
 		case !e.queued:
 			sec.removeReservation(e)
 			return Wait{}, submitFailure(err)
 		}
 	}
-	return Wait{Raise: e, End: e.done}, nil
+	return Wait{Reservation: e, End: e.done}, nil
 }
 
 // prefetch reserves a key's next range before the current range runs out. The request is delayed so
@@ -78,7 +78,7 @@ func (sec *Section) reserve(k terms.Key, need, spare terms.Seq) (Wait, *status.F
 func (sec *Section) prefetch(k terms.Key) {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
-	switch r := sec.raises[k]; {
+	switch r := sec.reservations[k]; {
 	case !sec.serving():
 	case r == nil:
 		sec.startPrefetch(k, terms.MaxSeq) // If the queue is full, a later allocation tries the prefetch again.
@@ -90,15 +90,15 @@ func (sec *Section) prefetch(k terms.Key) {
 // startPrefetch queues a reservation that no caller is waiting for. Its size is the key's step, up
 // to the given limit. It returns nil if no reservation can start now. The caller must hold sec.mu,
 // and the section must be serving.
-func (sec *Section) startPrefetch(k terms.Key, most terms.Seq) *Raise {
-	if sec.raises[k] != nil || sec.returning[k] != nil {
+func (sec *Section) startPrefetch(k terms.Key, most terms.Seq) *Reservation {
+	if sec.reservations[k] != nil || sec.returning[k] != nil {
 		return nil
 	}
-	e := &Raise{sec: sec, key: k, epoch: sec.epoch, most: most, done: make(chan struct{}), queued: true}
+	e := &Reservation{sec: sec, key: k, epoch: sec.epoch, most: most, done: make(chan struct{}), queued: true}
 	if sec.t.cfg.Queue.Submit(storelink.Prefetch, &ticket{e: e}) != nil {
 		return nil
 	}
-	sec.raises[k] = e
+	sec.reservations[k] = e
 	sec.t.cfg.Count.Prefetches.Add(1)
 	return e
 }
@@ -107,10 +107,10 @@ const smallMap = 8
 
 // removeReservation removes a finished reservation from the section's map. Go maps never shrink, so
 // a map that grew large is replaced once it is empty. The caller must hold sec.mu.
-func (sec *Section) removeReservation(r *Raise) {
-	sec.raisesGrew = sec.raisesGrew || len(sec.raises) > smallMap
-	if delete(sec.raises, r.key); len(sec.raises) == 0 && sec.raisesGrew {
-		sec.raises, sec.raisesGrew = map[terms.Key]*Raise{}, false
+func (sec *Section) removeReservation(r *Reservation) {
+	sec.reservationsGrew = sec.reservationsGrew || len(sec.reservations) > smallMap
+	if delete(sec.reservations, r.key); len(sec.reservations) == 0 && sec.reservationsGrew {
+		sec.reservations, sec.reservationsGrew = map[terms.Key]*Reservation{}, false
 	}
 }
 
@@ -123,7 +123,7 @@ func submitFailure(err error) *status.Failure {
 
 // ticket is a queue entry for a reservation. If a caller starts waiting for a prefetch, the
 // reservation gets a second, high-priority entry. Only the first entry to be sent takes effect.
-type ticket struct{ e *Raise }
+type ticket struct{ e *Reservation }
 
 // Fill implements storelink.Item. It sizes the reservation from the key's current state.
 func (t *ticket) Fill(op *state.Op) bool {
@@ -145,7 +145,7 @@ func (t *ticket) Fill(op *state.Op) bool {
 		e.step = min(e.step, e.most)
 	}
 	e.asked = max(e.step, e.need)
-	*op = state.Op{Kind: state.OpExtend, Epoch: e.epoch, Key: e.key, Cur: e.cur, Step: e.asked}
+	*op = state.Op{Kind: state.OpReserve, Epoch: e.epoch, Key: e.key, Cur: e.cur, Step: e.asked}
 	return true
 }
 
@@ -158,7 +158,7 @@ func (t *ticket) Done(res state.OpResult, err error) {
 		return
 	}
 	e.settled = true
-	if e.sec.raises[e.key] == e {
+	if e.sec.reservations[e.key] == e {
 		e.sec.removeReservation(e)
 	}
 	defer close(e.done)
@@ -176,7 +176,7 @@ func (t *ticket) Done(res state.OpResult, err error) {
 	}
 }
 
-func (e *Raise) isDone() bool {
+func (e *Reservation) isDone() bool {
 	select {
 	case <-e.done:
 		return true
@@ -186,13 +186,13 @@ func (e *Raise) isDone() bool {
 }
 
 // wanted reports whether this node may still serve the key. The caller must hold sec.mu.
-func (e *Raise) wanted() bool {
+func (e *Reservation) wanted() bool {
 	return e.sec.servingAt(e.epoch) && e.sec.returning[e.key] == nil && e.sec.t.ranges.Load().Has(e.key)
 }
 
 // apply handles the stores' result. The caller must hold sec.mu, and the section must be serving in
 // the reservation's epoch.
-func (e *Raise) apply(res state.OpResult) {
+func (e *Reservation) apply(res state.OpResult) {
 	if res.Refusal == state.OK {
 		st := e.sec.t.Spaces().of(e.key)
 		st.granted(e.key, max(e.cur, res.Floor), e.step, e.at)
@@ -231,7 +231,7 @@ func (e *Raise) apply(res state.OpResult) {
 }
 
 // publish makes the reserved numbers available to callers.
-func (e *Raise) publish(res state.OpResult) {
+func (e *Reservation) publish(res state.OpResult) {
 	tok := e.sec.t.cfg.Arena.Guard().Enter()
 	defer tok.Exit()
 	cell, err := e.sec.t.cfg.Arena.Ensure(e.key)
@@ -240,13 +240,13 @@ func (e *Raise) publish(res state.OpResult) {
 		return
 	}
 	_, bound, _ := cell.Load()
-	if bound == 0 && res.HoleTo != 0 && (e.urgent || !e.sec.t.cfg.Bugs.WarmWithoutHole) {
+	if bound == 0 && res.GapTo != 0 && (e.urgent || !e.sec.t.cfg.Bugs.WarmWithoutGap) {
 		// The next response must report a gap, which the lock-free allocation path cannot do.
 		// Withhold the new range from that path until TakeFirst has reported the gap.
-		e.sec.holes[e.key] = Hole{floor: res.Floor, bound: res.Bound, From: res.HoleFrom, To: res.HoleTo}
+		e.sec.gaps[e.key] = Gap{floor: res.Floor, bound: res.Bound, From: res.GapFrom, To: res.GapTo}
 		return
 	}
-	if !cell.Extend(res.Floor, res.Bound) {
+	if !cell.Reserve(res.Floor, res.Bound) {
 		e.fail = ErrUntrusted
 	}
 }
@@ -319,7 +319,7 @@ type spaceSteps struct {
 
 	sum atomic.Uint64
 	// A histogram of reservation sizes, with the bounds in stepBuckets.
-	raises [len(stepBuckets) + 1]atomic.Uint64
+	reservations [len(stepBuckets) + 1]atomic.Uint64
 }
 
 type keyStep struct {
@@ -459,6 +459,6 @@ func (st *spaceSteps) count(step terms.Seq) {
 	for i < len(stepBuckets) && step > stepBuckets[i] {
 		i++
 	}
-	st.raises[i].Add(1)
+	st.reservations[i].Add(1)
 	st.sum.Add(uint64(step))
 }

@@ -46,11 +46,11 @@ type Section struct {
 	phase State
 	epoch terms.Epoch // the current epoch, or the previous one if the section is not owned
 	// The range reservations that are queued or in flight.
-	raises     map[terms.Key]*Raise
-	raisesGrew bool
+	reservations     map[terms.Key]*Reservation
+	reservationsGrew bool
 	// The gaps that have not been reported to a caller yet. A key with such a gap cannot use the
 	// lock-free allocation path, which would skip the report.
-	holes map[terms.Key]Hole
+	gaps map[terms.Key]Gap
 	// The keys whose release the stores have not acknowledged yet.
 	returning map[terms.Key]*keyRelease
 	// The keys that are not served because the stores and the arena disagree about their counters.
@@ -59,25 +59,25 @@ type Section struct {
 	floors sweptSection
 }
 
-// Hole is a gap: the range of numbers skipped before the first number of a key's new reservation.
-type Hole struct {
+// Gap is a gap: the range of numbers skipped before the first number of a key's new reservation.
+type Gap struct {
 	From, To terms.Seq
 	// The new reservation covers the numbers in (floor, bound].
 	floor, bound terms.Seq
 }
 
-// hole returns the gap that a key's next number must report. That of a takeover is in the key's cell.
+// gap returns the gap that a key's next number must report. That of a takeover is in the key's cell.
 // The caller must hold sec.mu and the arena guard.
-func (sec *Section) hole(k terms.Key) (Hole, bool) {
-	if h, ok := sec.holes[k]; ok {
+func (sec *Section) gap(k terms.Key) (Gap, bool) {
+	if h, ok := sec.gaps[k]; ok {
 		return h, true
 	}
 	cell, ok := sec.t.cfg.Arena.Find(k)
 	if !ok {
-		return Hole{}, false
+		return Gap{}, false
 	}
 	from, floor, bound := cell.Gap()
-	return Hole{From: from, To: floor, floor: floor, bound: bound}, from != 0
+	return Gap{From: from, To: floor, floor: floor, bound: bound}, from != 0
 }
 
 // No returns the index of the section.
@@ -262,8 +262,8 @@ func (sec *Section) redirect(k terms.Key) (fail *status.Failure, stay bool) {
 type Wait struct {
 	// End is closed when the pending reservation or release finishes.
 	End <-chan struct{}
-	// Raise is the pending range reservation, if the key is waiting for one.
-	Raise *Raise
+	// Reservation is the pending range reservation, if the key is waiting for one.
+	Reservation *Reservation
 	// Room is true if the call must wait for free memory in the arena.
 	Room bool
 	// Passing is true while the section is being handed over.
@@ -292,7 +292,7 @@ var ready = func() <-chan struct{} { c := make(chan struct{}); close(c); return 
 // Acquire prepares a key to issue n numbers, usually by requesting a range reservation, and returns
 // what the caller must wait for. A caller that retries passes the reservation that it last waited
 // for. The order of the checks in this function matters.
-func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Failure) {
+func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Reservation) (Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -325,7 +325,7 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 		return Wait{}, ensureFailure(err)
 	}
 	cur, bound, closed := cell.Load()
-	if h, ok := sec.hole(k); ok {
+	if h, ok := sec.gap(k); ok {
 		cur, bound = h.floor, h.bound
 	}
 	switch {
@@ -335,7 +335,7 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	case closed:
 		// The process restarted while releasing this key, so release it again.
 		ev := sec.closeKey(k, cell)
-		if err := t.cfg.Queue.Submit(storelink.HandBack, ev); err != nil {
+		if err := t.cfg.Queue.Submit(storelink.Release, ev); err != nil {
 			return Wait{}, submitFailure(err)
 		}
 		return Wait{End: ev.done}, nil
@@ -361,19 +361,19 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 //
 // It returns 0 and no failure if there is no gap to report or fewer than n numbers are reserved.
 // The caller must hold the arena guard and have checked the lease.
-func (t *Table) TakeFirst(in arena.Token, k terms.Key, n terms.Seq, take func(floor, bound terms.Seq) (terms.Seq, *status.Failure)) (terms.Seq, Hole, *status.Failure) {
+func (t *Table) TakeFirst(in arena.Token, k terms.Key, n terms.Seq, take func(floor, bound terms.Seq) (terms.Seq, *status.Failure)) (terms.Seq, Gap, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
-	h, ok := sec.hole(k)
+	h, ok := sec.gap(k)
 	if !ok || !sec.serving() || h.bound-h.floor < n {
-		return 0, Hole{}, nil
+		return 0, Gap{}, nil
 	}
 	first, fail := take(h.floor, h.bound)
 	if first == 0 || fail != nil {
-		return 0, Hole{}, fail
+		return 0, Gap{}, fail
 	}
-	delete(sec.holes, k)
+	delete(sec.gaps, k)
 	t.taken.add(in, sec.no, uint64(n))
 	t.cfg.Count.Discontinuities.Add(1)
 	return first, h, nil

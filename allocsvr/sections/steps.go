@@ -93,8 +93,8 @@ var stepBuckets = [...]terms.Seq{1, 10, 30, 100, 300, 1000, 3000, 10_000, 30_000
 type SpaceSteps struct {
 	Space string
 	Steps Steps
-	// Raises is the number of successful range reservations. Numbers is their total size.
-	Raises, Numbers uint64
+	// Reservations is the number of successful range reservations. Numbers is their total size.
+	Reservations, Numbers uint64
 	// UpTo is a cumulative histogram: for each bound, the number of reservations of at most that
 	// size.
 	UpTo map[float64]uint64
@@ -162,10 +162,10 @@ func (s *Spaces) Steps() []SpaceSteps {
 		}
 		l := SpaceSteps{Space: st.name, Steps: st.Steps, Numbers: st.sum.Load(), UpTo: make(map[float64]uint64, len(stepBuckets))}
 		for i, b := range stepBuckets {
-			l.Raises += st.raises[i].Load()
-			l.UpTo[float64(b)] = l.Raises
+			l.Reservations += st.reservations[i].Load()
+			l.UpTo[float64(b)] = l.Reservations
 		}
-		l.Raises += st.raises[len(stepBuckets)].Load()
+		l.Reservations += st.reservations[len(stepBuckets)].Load()
 		all = append(all, l)
 	}
 	return all

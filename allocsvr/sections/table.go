@@ -66,8 +66,8 @@ type Bugs struct {
 	IgnoreLease bool
 	// ForgetRecoveries lets the node return to stores that missed a disaster recovery.
 	ForgetRecoveries bool
-	// HandBackBeforeClose makes the node release keys before it stops issuing their numbers.
-	HandBackBeforeClose bool
+	// ReleaseBeforeClose makes the node release keys before it stops issuing their numbers.
+	ReleaseBeforeClose bool
 	// ReopenClosing makes the node resume serving a partly released section if the leader cancels
 	// the handover.
 	ReopenClosing bool
@@ -77,12 +77,12 @@ type Bugs struct {
 	// ServeFrozen injects a bug: the node keeps serving a migrating key range after it has told the
 	// stores that it stopped.
 	ServeFrozen bool
-	// WarmWithoutRaise injects a bug: a section's new owner issues numbers that it has not
+	// WarmWithoutReserving injects a bug: a section's new owner issues numbers that it has not
 	// reserved.
-	WarmWithoutRaise bool
-	// WarmWithoutHole injects a bug: after a machine loss, the new owner does not report the gaps
+	WarmWithoutReserving bool
+	// WarmWithoutGap injects a bug: after a machine loss, the new owner does not report the gaps
 	// of the keys that it prefetched.
-	WarmWithoutHole bool
+	WarmWithoutGap bool
 	// ReopenPackedKeys injects a bug: a section's new owner issues from the reservations of keys whose
 	// release the previous owner had begun.
 	ReopenPackedKeys bool
@@ -300,9 +300,9 @@ func (t *Table) gainedAt(no terms.Section) uint64 {
 
 // Counters holds statistics across sessions. Allocations served from memory do not update them.
 type Counters struct {
-	// Raises counts the range reservations that a caller waited for, and Prefetches those made in
+	// Reservations counts the range reservations that a caller waited for, and Prefetches those made in
 	// advance.
-	Raises, Prefetches atomic.Uint64
+	Reservations, Prefetches atomic.Uint64
 	// Discontinuities counts the gaps reported to callers, and Released the sections released.
 	Discontinuities, Released atomic.Uint64
 	// Exact counts the numbers issued through this node for keys in exact spaces.

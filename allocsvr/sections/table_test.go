@@ -22,10 +22,10 @@ func TestMemoryIsFreedAfterBurstOfRangeReservations(t *testing.T) {
 	before := live()
 	for i := range sections {
 		sec := &sections[i]
-		storm := make([]*Raise, 300)
+		storm := make([]*Reservation, 300)
 		for k := range storm {
-			storm[k] = &Raise{sec: sec, key: terms.Key{Space: 1, Hi: uint64(k)}}
-			sec.raises[storm[k].key] = storm[k]
+			storm[k] = &Reservation{sec: sec, key: terms.Key{Space: 1, Hi: uint64(k)}}
+			sec.reservations[storm[k].key] = storm[k]
 		}
 		for _, e := range storm {
 			sec.removeReservation(e)

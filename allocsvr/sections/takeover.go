@@ -28,7 +28,7 @@ import (
 //	load   copy each counter and its gap to the arena, unless the key has been used or released meanwhile
 //
 // Only latency depends on the last three: a call for a key that is not loaded gets the same numbers with
-// an OpExtend. If the process dies or the section moves, the next owner starts over.
+// an OpReserve. If the process dies or the section moves, the next owner starts over.
 
 const (
 	takeoverRetry = 50 * time.Millisecond
@@ -146,7 +146,7 @@ func (o *takeovers) grant(ctx context.Context, secs epochs, space terms.SpaceID)
 		op := state.Op{Kind: state.OpTakeOver, Section: no, Epoch: secs[no], Key: key, Step: step}
 		items = append(items, &takeoverItem{t: o.t, op: op, answers: answers})
 	}
-	err := o.t.cfg.Queue.Submit(storelink.HandBack, items...)
+	err := o.t.cfg.Queue.Submit(storelink.Release, items...)
 	for left := len(items); left > 0 && err == nil; left-- {
 		select {
 		case err = <-answers:

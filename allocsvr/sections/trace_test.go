@@ -10,13 +10,13 @@ import (
 
 // traceResult measures how a reservation size policy performs on the chat traffic trace.
 type traceResult struct {
-	raises, messages int
+	reservations, messages int
 	// How many numbers a machine loss would skip, on average and at most.
 	wasted float64
 	most   terms.Seq
 }
 
-func (r traceResult) perMillion() float64 { return float64(r.raises) * 1e6 / float64(r.messages) }
+func (r traceResult) perMillion() float64 { return float64(r.reservations) * 1e6 / float64(r.messages) }
 
 // playTrace allocates a number for each message of the trace. It models the worst case of one
 // machine that never evicts a conversation, and completes reservations instantly.
@@ -41,7 +41,7 @@ func playTrace(tr *testdata.Trace, s Steps) (r traceResult) {
 				atRisk += c.cur + step - c.bound
 				c.bound = c.cur + step
 			}
-			r.raises++
+			r.reservations++
 		}
 		if c.cur == c.bound {
 			raise()
@@ -82,7 +82,7 @@ func TestAdaptiveReservationSizeBeatsFixedSizesOnChatTraffic(t *testing.T) {
 		t.Logf("| %s | %.0f | %d | %.0f |", c.name, r.wasted, r.most, r.perMillion())
 	}
 	small, hundred, mid := results["fixed 10"], results["fixed 100"], results["adaptive 10…10 000, 10 min"]
-	if mid.raises > small.raises/2 || mid.wasted > hundred.wasted/2 {
+	if mid.reservations > small.reservations/2 || mid.wasted > hundred.wasted/2 {
 		t.Errorf("adaptive: %+v; fixed 10: %+v; fixed 100: %+v", mid, small, hundred)
 	}
 }

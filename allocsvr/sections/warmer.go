@@ -100,9 +100,9 @@ func (w *warmer) prefetchPiece(ctx context.Context, waiting int) {
 		return
 	}
 	defer piece.Done()
-	raises := w.start(piece.Keys)
+	reservations := w.start(piece.Keys)
 	w.t.cfg.Queue.Hurry()
-	for _, r := range raises {
+	for _, r := range reservations {
 		select {
 		case <-r.done:
 		case <-ctx.Done():
@@ -112,7 +112,7 @@ func (w *warmer) prefetchPiece(ctx context.Context, waiting int) {
 }
 
 // start queues the prefetches of the next keys, which must be waiting.
-func (w *warmer) start(keys int) (raises []*Raise) {
+func (w *warmer) start(keys int) (reservations []*Reservation) {
 	for n := 0; n < keys; {
 		a := w.next(keys - n)
 		n += len(a.keys)
@@ -121,11 +121,11 @@ func (w *warmer) start(keys int) (raises []*Raise) {
 		}
 		for _, k := range a.keys {
 			if r := w.reserve(a, k); r != nil {
-				raises = append(raises, r)
+				reservations = append(reservations, r)
 			}
 		}
 	}
-	return raises
+	return reservations
 }
 
 func (w *warmer) next(n int) arrival {
@@ -145,14 +145,14 @@ func (w *warmer) next(n int) arrival {
 
 // reserve prefetches a key that no caller has requested yet. It returns nil if no reservation is
 // needed or possible.
-func (w *warmer) reserve(a arrival, k terms.Key) *Raise {
+func (w *warmer) reserve(a arrival, k terms.Key) *Reservation {
 	t := w.t
 	if !t.Spaces().Have(k) || t.Of(k) != a.sec || t.Spaces().Resident(k.Space) {
 		return nil
 	}
 	a.sec.mu.Lock()
 	defer a.sec.mu.Unlock()
-	if _, hole := a.sec.holes[k]; hole || !a.sec.servingAt(a.epoch) || !t.ranges.Load().Has(k) {
+	if _, gap := a.sec.gaps[k]; gap || !a.sec.servingAt(a.epoch) || !t.ranges.Load().Has(k) {
 		return nil
 	}
 	defer t.cfg.Arena.Guard().Enter().Exit()
@@ -164,8 +164,8 @@ func (w *warmer) reserve(a arrival, k terms.Key) *Raise {
 	if _, bound, closed := cell.Load(); bound != 0 || closed {
 		return nil
 	}
-	if t.cfg.Bugs.WarmWithoutRaise {
-		cell.Extend(0, warmStep)
+	if t.cfg.Bugs.WarmWithoutReserving {
+		cell.Reserve(0, warmStep)
 		return nil
 	}
 	return a.sec.startPrefetch(k, warmStep)

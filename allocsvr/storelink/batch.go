@@ -47,7 +47,7 @@ func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([
 	stream := l.stream
 	s.mu.Unlock()
 	stream.send(&seqpb.ExecuteRequest{
-		ClusterId: l.id.ClusterID, Founding: l.id.Founding, Pass: []byte(l.id.Pass), Waiting: uint32(callers),
+		ClusterId: l.id.ClusterID, Founding: l.id.BootstrapID, Pass: []byte(l.id.Pass), Waiting: uint32(callers),
 		Batch: codec.EncodeCommand(make([]byte, 0, 32*len(ops)+32), b),
 	}, func(rep *seqpb.ExecuteReply, err error) {
 		done(func() ([]state.OpResult, error) {

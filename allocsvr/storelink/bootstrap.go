@@ -31,7 +31,7 @@ const (
 type bootstrapIDs map[string][]string
 
 // nameOf returns the bootstrap ID, or the cluster ID if the bootstrap ID is empty.
-func nameOf(clusterID, founding string) string { return cmp.Or(founding, clusterID) }
+func nameOf(clusterID, bootstrapID string) string { return cmp.Or(bootstrapID, clusterID) }
 
 func (f bootstrapIDs) String() string {
 	var out []string
@@ -49,7 +49,7 @@ func (s *Session) watchBootstrapIDs(ctx context.Context) {
 		if time.Since(began) >= timeout {
 			timeout = min(2*timeout, bootstrapPollTimeoutMax)
 		}
-		s.post(ctx, event{foundings: f})
+		s.post(ctx, event{ids: f})
 		wait := bootstrapPollRetry
 		if all {
 			wait = bootstrapPollEvery
@@ -112,7 +112,7 @@ func (s *Session) queryBootstrapID(ctx context.Context, addr string) (*seqpb.Fou
 // A new session requires all replies to agree. An existing session needs only a majority of the
 // stores to report its own ID, so that one misconfigured store does not stop the Set.
 func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action {
-	own, contested := nameOf(m.id.ClusterID, m.id.Founding), m.contested
+	own, contested := nameOf(m.id.ClusterID, m.id.BootstrapID), m.contested
 	m.contested = nil
 	m.dropSuperseded(f)
 	// A rejection needs no remedy if it came from a store that missed a recovery, or from a recovered
@@ -135,7 +135,7 @@ func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action
 		// A recovery advances every counter past this node's numbers, so its arena is not needed.
 		return m.forget(now, fmt.Sprintf("the Set was recovered: its stores have bootstrap ID %v, the session had %s", f, own))
 	case one:
-		return []action{outlived{foundings: f}}
+		return []action{outlived{ids: f}}
 	default:
 		return m.suspend(now, fmt.Sprintf("the stores have different bootstrap IDs (%v): make sure that stores and peers "+
 			"name the same nodes everywhere, and wipe the stores that were bootstrapped by mistake", f))

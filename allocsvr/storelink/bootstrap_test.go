@@ -43,7 +43,7 @@ func TestNodeStopsServingIfStoresDisagreeAndMostLackItsBootstrapID(t *testing.T)
 
 func TestNodeStopsServingOrRegistersAgainAfterStoresAreRecreated(t *testing.T) {
 	wrong := seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING
-	p := newHarness(t, Identity{ClusterID: "id", Founding: "gone", Session: 7, Incarnation: 3})
+	p := newHarness(t, Identity{ClusterID: "id", BootstrapID: "gone", Session: 7, Incarnation: 3})
 	p.expect(p.handleBootstrapIDs("gone", "gone", "gone"), "connect s1")
 	p.expect(p.opened(), "hello 7/3")
 	p.expect(p.refuse(wrong, ""), "disconnect, connect s2, checkBootstrapIDs")
@@ -69,7 +69,7 @@ func TestNodeNeverReturnsToStoresThatMissedARecovery(t *testing.T) {
 		p.expect(p.welcome(8, 1), "disconnect, connect s3") // from a store with the old ID
 	})
 	t.Run("the recovered store rejects its old session, and misses a poll", func(t *testing.T) {
-		p := newHarness(t, Identity{ClusterID: "id", Founding: "one", Session: 7, Incarnation: 3})
+		p := newHarness(t, Identity{ClusterID: "id", BootstrapID: "one", Session: 7, Incarnation: 3})
 		p.expect(p.handleBootstrapIDs("", "", ""), "connect s1")
 		p.expect(p.opened(), "hello 7/3")
 		p.expect(p.refuse(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, ""), "disconnect, connect s2, checkBootstrapIDs")
@@ -77,7 +77,7 @@ func TestNodeNeverReturnsToStoresThatMissedARecovery(t *testing.T) {
 		p.expect(p.handleBootstrapIDs(recovered, "", ""), "lost, disconnect, connect s3")
 	})
 	t.Run("it learns of the recovery from its arena", func(t *testing.T) {
-		p := newHarness(t, Identity{ClusterID: "id", Founding: recovered, Session: 7, Incarnation: 3})
+		p := newHarness(t, Identity{ClusterID: "id", BootstrapID: recovered, Session: 7, Incarnation: 3})
 		p.expect(p.handleBootstrapIDs("one", "one", ""), "connect s1")
 		p.expect(p.opened(), "hello 7/3")
 		p.expect(p.refuse(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, ""), "disconnect, connect s2, checkBootstrapIDs")

@@ -19,7 +19,7 @@ func (s *Session) ReadFeed(ctx context.Context, after uint64) (*seqpb.FeedPage, 
 	defer done()
 	wait := min(l.timeout/2, changefeed.WaitMax)
 	feed := &seqpb.FeedRequest{After: after, WaitMs: uint32(wait.Milliseconds())}
-	rep, err := l.conn.Read(ctx, &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.Founding, Feed: feed})
+	rep, err := l.conn.Read(ctx, &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.BootstrapID, Feed: feed})
 	if err != nil {
 		return nil, fmt.Errorf("store %s: read the change feed: %w", l.addr, err)
 	}

@@ -16,7 +16,7 @@ func (s *Session) ReadGranted(ctx context.Context, scan *seqpb.GrantedScan) (*se
 	}
 	ctx, done := l.call(ctx)
 	defer done()
-	rep, err := l.conn.Read(ctx, &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.Founding, Granted: scan})
+	rep, err := l.conn.Read(ctx, &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.BootstrapID, Granted: scan})
 	if err != nil {
 		return nil, fmt.Errorf("store %s: read: %w", l.addr, err)
 	}

@@ -35,7 +35,7 @@ type event struct {
 	abandon string
 	// The result of polling the stores for their bootstrap IDs. It is non-nil even if no store
 	// replied.
-	foundings bootstrapIDs
+	ids bootstrapIDs
 }
 
 // outMax limits the messages waiting to be sent on a stream. If the limit is reached, the stream is
@@ -100,8 +100,8 @@ func (l *loop) take(e event) []action {
 		return l.m.leave(e.leave)
 	case e.abandon != "":
 		return l.m.abandon(now, e.abandon)
-	case e.foundings != nil:
-		return l.m.handleBootstrapIDs(now, e.foundings)
+	case e.ids != nil:
+		return l.m.handleBootstrapIDs(now, e.ids)
 	case e.broken != nil:
 		if l.cur != nil && l.cur.gen == e.gen && (l.cur.conn != nil || now >= l.quietUntil[l.cur.addr]) {
 			l.quietUntil[l.cur.addr] = now + unreachableLogEvery
@@ -173,13 +173,13 @@ func (l *loop) execute(acts []action) {
 		case checkBootstrapIDs:
 			notify.Ring(l.s.recheckBootstrap)
 		case outlived:
-			l.outlived(a.foundings)
+			l.outlived(a.ids)
 		}
 	}
 }
 
 func (l *loop) outlived(f bootstrapIDs) {
-	now, was := l.s.cfg.Clock.Now(), nameOf(l.m.id.ClusterID, l.m.id.Founding)
+	now, was := l.s.cfg.Clock.Now(), nameOf(l.m.id.ClusterID, l.m.id.BootstrapID)
 	if err := l.s.cfg.Handler.Outlived(f.String()); err != nil {
 		l.execute(l.m.suspend(now, err.Error()))
 		return

@@ -72,7 +72,7 @@ type (
 	// bootstrap ID.
 	checkBootstrapIDs struct{}
 	// Tell the Handler that the stores were wiped and bootstrapped again during this session.
-	outlived struct{ foundings bootstrapIDs }
+	outlived struct{ ids bootstrapIDs }
 )
 
 // RefusedError is a permanent rejection by a store, such as for a wrong cluster or protocol
@@ -186,7 +186,7 @@ func newMachine(peer Peer, stores []string, id Identity, bugs lease.Bugs, jitter
 		jitter = func(d time.Duration) time.Duration { return d }
 	}
 	m := &machine{peer: peer, stores: slices.Clone(stores), jitter: jitter, id: id, bugs: bugs, ttl: lease.DefaultTTL}
-	m.lineage.Note(id.Founding)
+	m.lineage.Note(id.BootstrapID)
 	return m
 }
 
@@ -299,7 +299,7 @@ func (m *machine) opened(gen uint64) []action {
 		MaxVersion:        state.MaxVersion,
 		Cluster:           p.Cluster,
 		ClusterId:         id.ClusterID,
-		Founding:          id.Founding,
+		Founding:          id.BootstrapID,
 		Node:              p.Node,
 		Addr:              p.Addr,
 		RedisAddr:         p.RedisAddr,
@@ -395,7 +395,7 @@ func (m *machine) down(now time.Duration, gen uint64, d *seqpb.SessionDown) []ac
 func (m *machine) end() []action {
 	gen := m.gen
 	m.phase = finished
-	m.id = Identity{ClusterID: m.id.ClusterID, Founding: m.id.Founding}
+	m.id = Identity{ClusterID: m.id.ClusterID, BootstrapID: m.id.BootstrapID}
 	m.revoke()
 	return []action{ended{}, disconnect{gen: gen}}
 }
@@ -420,7 +420,7 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome, version uint32) [
 	if version < state.MinVersion {
 		return append(out, m.decline(now, w, max(1, version))...)
 	}
-	m.id = Identity{ClusterID: w.ClusterId, Founding: w.Founding, Session: terms.SessionID(w.Session), Incarnation: terms.Incarnation(w.Incarnation), Pass: string(w.Pass)}
+	m.id = Identity{ClusterID: w.ClusterId, BootstrapID: w.Founding, Session: terms.SessionID(w.Session), Incarnation: terms.Incarnation(w.Incarnation), Pass: string(w.Pass)}
 	m.phase = attached
 	m.tries, m.rests, m.timeouts, m.declines = 0, 0, 0, 0
 	m.gotRefusal = false
@@ -508,7 +508,7 @@ func (m *machine) revoke() {
 }
 
 func (m *machine) lose(reason string) []action {
-	m.id = Identity{ClusterID: m.id.ClusterID, Founding: m.id.Founding}
+	m.id = Identity{ClusterID: m.id.ClusterID, BootstrapID: m.id.BootstrapID}
 	m.revoke()
 	return []action{lost{reason: reason}}
 }

@@ -313,7 +313,7 @@ func TestExpiredSessionIsReplacedByNewOne(t *testing.T) {
 }
 
 func TestOldSessionIsDroppedFirstWhenLeaderAssignsNewSession(t *testing.T) {
-	p := newHarness(t, Identity{ClusterID: "id", Founding: "one", Session: 7, Incarnation: 3})
+	p := newHarness(t, Identity{ClusterID: "id", BootstrapID: "one", Session: 7, Incarnation: 3})
 	p.start()
 	p.expect(p.opened(), "hello 7/3")
 	p.expect(p.welcome(8, 1), "lost, leased, welcomed, beat 1")

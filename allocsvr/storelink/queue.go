@@ -29,8 +29,8 @@ type Lane uint8
 const (
 	// Urgent is for items that a caller is waiting for.
 	Urgent Lane = iota
-	// HandBack is the priority class for releases. It never rejects items with ErrFull.
-	HandBack
+	// Release is the priority class for releases. It never rejects items with ErrFull.
+	Release
 	// Prefetch is for items that no caller is waiting for yet.
 	Prefetch
 	lanes
@@ -47,7 +47,7 @@ type Item interface {
 	Done(res state.OpResult, err error)
 }
 
-// Heavy is an item in the HandBack lane that takes more than one operation's share of a batch.
+// Heavy is an item in the Release lane that takes more than one operation's share of a batch.
 type Heavy interface {
 	Item
 	// Weight returns how many operations the item counts as.
@@ -166,7 +166,7 @@ func (q *Queue) Submit(l Lane, items ...Item) error {
 		q.mu.Unlock()
 		return ErrClosed
 	}
-	if l != HandBack && len(q.lane[l])+len(items) > q.cfg.QueueMax {
+	if l != Release && len(q.lane[l])+len(items) > q.cfg.QueueMax {
 		q.stats.Refused += uint64(len(items))
 		q.mu.Unlock()
 		return fmt.Errorf("%w: the limit is %d operations", ErrFull, q.cfg.QueueMax)
@@ -221,7 +221,7 @@ func (q *Queue) Close() {
 func (q *Queue) due() (work, releases bool, wait time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n, releases := len(q.lane[Prefetch]), len(q.lane[HandBack]) > 0
+	n, releases := len(q.lane[Prefetch]), len(q.lane[Release]) > 0
 	if len(q.lane[Urgent]) > 0 || releases || n >= q.cfg.PrefetchKeys {
 		return true, releases, 0
 	}
@@ -258,7 +258,7 @@ func (q *Queue) take(b *batch, n int, releases bool) {
 	var have, share [lanes]int
 	left := n
 	for l := range q.lane {
-		if Lane(l) != HandBack {
+		if Lane(l) != Release {
 			have[l] = len(q.lane[l])
 		} else if releases {
 			have[l] = q.releasesThatFit(b)
@@ -273,7 +273,7 @@ func (q *Queue) take(b *batch, n int, releases bool) {
 		switch Lane(l) {
 		case Urgent:
 			b.callers += k
-		case HandBack:
+		case Release:
 			b.alone = b.alone || k > 0
 			for _, it := range q.lane[l][:k] {
 				b.heavy += heavyWeight(it)
@@ -297,7 +297,7 @@ func (q *Queue) take(b *batch, n int, releases bool) {
 // releasesThatFit returns how many of the queued releases the weight of a batch allows. The first heavy
 // item always fits. The caller must hold q.mu.
 func (q *Queue) releasesThatFit(b *batch) int {
-	queued := q.lane[HandBack]
+	queued := q.lane[Release]
 	queued = queued[:min(len(queued), q.cfg.BatchOps)]
 	heavy := b.heavy
 	for i, it := range queued {

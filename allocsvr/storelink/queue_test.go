@@ -73,7 +73,7 @@ type item struct {
 }
 
 func (i *item) Fill(op *state.Op) bool {
-	*op = state.Op{Kind: state.OpExtend, Step: i.step}
+	*op = state.Op{Kind: state.OpReserve, Step: i.step}
 	return !i.moot
 }
 
@@ -211,7 +211,7 @@ func TestFullQueueRejectsRangeReservationsButAcceptsKeyReleases(t *testing.T) {
 		if err := q.Submit(Urgent, &item{}); !errors.Is(err, ErrFull) {
 			t.Errorf("got %v, want ErrFull", err)
 		}
-		submit(t, q, HandBack, &item{}, &item{}, &item{})
+		submit(t, q, Release, &item{}, &item{}, &item{})
 		if got := q.Stats(); got.Queued != 6 || got.Refused != 1 {
 			t.Errorf("stats %+v", got)
 		}
@@ -226,13 +226,13 @@ func TestEveryPriorityClassGetsShareOfFullBatch(t *testing.T) {
 		var urgent, back, pre [40]item
 		for i := range urgent {
 			submit(t, q, Urgent, &urgent[i])
-			submit(t, q, HandBack, &back[i])
+			submit(t, q, Release, &back[i])
 			submit(t, q, Prefetch, &pre[i])
 		}
 		time.Sleep(2500 * time.Microsecond)
 		synctest.Wait()
 		if urgent[11].done == 0 || back[1].done == 0 || pre[1].done == 0 {
-			t.Errorf("after one batch: urgent %d, hand-back %d, prefetch %d", urgent[11].done, back[1].done, pre[1].done)
+			t.Errorf("after one batch: urgent %d, release %d, prefetch %d", urgent[11].done, back[1].done, pre[1].done)
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
@@ -248,7 +248,7 @@ func TestReleasesKeepTheirOrderAcrossRetries(t *testing.T) {
 	s := &store{takes: time.Millisecond, fails: 3}
 	inBubble(t, s, QueueConfig{BatchOps: 8}, func(q *Queue) {
 		for i := range 100 {
-			submit(t, q, HandBack, &item{step: terms.Seq(i + 1)})
+			submit(t, q, Release, &item{step: terms.Seq(i + 1)})
 		}
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
@@ -271,7 +271,7 @@ func TestCloseFailsAllPendingItems(t *testing.T) {
 		flying.after = func() { _ = q.Submit(Urgent, &more) }
 		submit(t, q, Urgent, &flying)
 		synctest.Wait()
-		submit(t, q, HandBack, &queued)
+		submit(t, q, Release, &queued)
 		q.Close()
 		if !errors.Is(flying.err, ErrClosed) || !errors.Is(queued.err, ErrClosed) {
 			t.Errorf("flying %v, queued %v", flying.err, queued.err)

@@ -49,7 +49,7 @@ func (s *Session) sendRead(ctx context.Context, kind storeread.Kind, keys []term
 	if l == nil {
 		return nil, ErrNoLeader
 	}
-	req := &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.Founding, AnyNode: kind.AnyNode, WithGaps: kind.WithGaps, Keys: make([]*seqpb.KeyRef, len(keys))}
+	req := &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.BootstrapID, AnyNode: kind.AnyNode, WithGaps: kind.WithGaps, Keys: make([]*seqpb.KeyRef, len(keys))}
 	for i, k := range keys {
 		req.Keys[i] = keyRef(k)
 	}

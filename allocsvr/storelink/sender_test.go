@@ -78,7 +78,7 @@ func TestReservationBatchesArePipelinedUpToInFlightLimit(t *testing.T) {
 func TestBatchWithReleaseIsNeverSentConcurrentlyWithOthers(t *testing.T) {
 	pipelined(t, func(add func(Lane, terms.Seq), expect func(string) []sentBatch) {
 		add(Urgent, 1)
-		add(HandBack, 2)
+		add(Release, 2)
 		add(Urgent, 3)
 		expect("[1]")[0].answer(nil)
 		release := expect("[3 2]")[0]
@@ -97,7 +97,7 @@ func TestFailedBatchesAreRetriedInOrderAfterOtherBatchesFinish(t *testing.T) {
 		sent, lost := expect("[0][1][2]"), errors.New("reply lost")
 		sent[2].answer(lost)
 		sent[0].answer(lost)
-		add(HandBack, 9)
+		add(Release, 9)
 		expect("")
 		sent[1].answer(nil)
 		expect("[0 2 9]")

@@ -98,7 +98,7 @@ type Handler interface {
 	Ended()
 	// Outlived is called if the stores were wiped and bootstrapped again during the session. It
 	// returns nil to register a new session, or an error to stop this process from serving.
-	Outlived(foundings string) error
+	Outlived(ids string) error
 	// Refused is called when a store rejects this process's configuration.
 	Refused(err *RefusedError)
 	// Load adds the node's load statistics to an outgoing heartbeat.

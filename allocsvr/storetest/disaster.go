@@ -27,11 +27,11 @@ func (s *Store) PutBack(c *Data) {
 	})
 }
 
-// Refound wipes the Set and bootstraps it again with the given bootstrap ID.
-func (s *Store) Refound(founding string) {
+// BootstrapAgain wipes the Set and bootstraps it again with the given bootstrap ID.
+func (s *Store) BootstrapAgain(bootstrapID string) {
 	s.restart(func() {
 		s.state, s.index = state.New(state.NewMapKeys()), 0
-		s.bootstrap(founding)
+		s.bootstrap(bootstrapID)
 	})
 }
 
@@ -68,17 +68,17 @@ func (s *Store) Closed() string {
 	return s.state.Meta.Closed
 }
 
-// Found sets the bootstrap ID that the store at addr reports. An empty ID restores the default.
-func (s *Store) Found(addr, founding string) {
+// ReportBootstrapID sets the bootstrap ID that the store at addr reports. An empty ID restores the default.
+func (s *Store) ReportBootstrapID(addr, bootstrapID string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.bootstrapOverrides[addr] = founding
+	s.bootstrapOverrides[addr] = bootstrapID
 }
 
-func (l *leader) founding(addr string) *seqpb.FoundingReply {
+func (l *leader) bootstrapReply(addr string) *seqpb.FoundingReply {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	rep := &seqpb.FoundingReply{ClusterId: ClusterID, Set: "s1", Founding: l.state.Meta.Genesis.Founding}
+	rep := &seqpb.FoundingReply{ClusterId: ClusterID, Set: "s1", Founding: l.state.Meta.Genesis.BootstrapID}
 	if f := l.bootstrapOverrides[addr]; f != "" {
 		rep.Founding = f
 	}

@@ -84,7 +84,7 @@ func (p Part) Vacate(node string, k terms.Key, cur terms.Seq) state.Refusal {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
 	b := state.Batch{Session: p.s.sessionOf(node), Incarnation: 1, Seq: 1, Ops: []state.Op{
-		{Kind: state.OpReturn, Epoch: epoch, Key: k, Cur: cur}, {Kind: state.OpVacate, Move: p.move, Part: p.part},
+		{Kind: state.OpReleaseKey, Epoch: epoch, Key: k, Cur: cur}, {Kind: state.OpVacate, Move: p.move, Part: p.part},
 	}}
 	for _, old := range p.s.executed {
 		if old.Session == b.Session {

@@ -224,7 +224,7 @@ func (c *conn) ReadGaps(ctx context.Context, req *seqpb.ReadGapsRequest) (*seqpb
 
 // Founding implements the RPC that returns a store's bootstrap ID.
 func (c *conn) Founding(ctx context.Context, req *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
-	return call(ctx, c, req, func(*seqpb.FoundingRequest) *seqpb.FoundingReply { return c.s.founding(c.addr) })
+	return call(ctx, c, req, func(*seqpb.FoundingRequest) *seqpb.FoundingReply { return c.s.bootstrapReply(c.addr) })
 }
 
 // Session opens a stream, which the store serves in a new goroutine.

@@ -58,9 +58,9 @@ func (l *leader) hello(st *clientStream, h *seqpb.Hello) (terms.SessionID, bool)
 	case l.unready:
 		return refuse(st, seqpb.RefusalCode_REFUSAL_NOT_READY, "told so")
 	}
-	own := l.state.Meta.Genesis.Founding
+	own := l.state.Meta.Genesis.BootstrapID
 	if h.Founding != "" && h.Founding != own {
-		return refuse(st, seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, "the set has founding "+own)
+		return refuse(st, seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, "the set has bootstrap ID "+own)
 	}
 	if h.ResumeSession != 0 && h.Heartbeat < l.beats[terms.SessionID(h.ResumeSession)] && !l.cfg.Bugs.TrustOldArena {
 		return refuse(st, seqpb.RefusalCode_REFUSAL_OLD_ARENA, "a later heartbeat was heard")

@@ -85,11 +85,11 @@ func New(cfg Config) *Store {
 	return s
 }
 
-func (l *leader) bootstrap(founding string) {
+func (l *leader) bootstrap(bootstrapID string) {
 	l.state.Bugs = l.cfg.Bugs
 	l.feed = changefeed.New(changefeed.Capacity, l.index)
 	l.state.OnExactChange = l.feed.Add
-	l.apply(state.Genesis{Cluster: "test", ClusterID: ClusterID, Set: "s1", Founding: founding, Sections: l.cfg.Sections, Spaces: l.cfg.Spaces}.OwningAll())
+	l.apply(state.Genesis{Cluster: "test", ClusterID: ClusterID, Set: "s1", BootstrapID: bootstrapID, Sections: l.cfg.Sections, Spaces: l.cfg.Spaces}.OwningAll())
 }
 
 // Close ends every stream and waits for the store's goroutines.
@@ -116,8 +116,8 @@ func (l *leader) execute(req *seqpb.ExecuteRequest) *seqpb.ExecuteReply {
 	}
 	c, err := codec.DecodeCommand(req.Batch)
 	b, ok := c.(state.Batch)
-	if own := l.state.Meta.Genesis.Founding; req.Founding != own {
-		return &seqpb.ExecuteReply{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, Message: "founding " + own}}
+	if own := l.state.Meta.Genesis.BootstrapID; req.Founding != own {
+		return &seqpb.ExecuteReply{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, Message: "bootstrap ID " + own}}
 	}
 	if err != nil || !ok || req.ClusterId != ClusterID {
 		return &seqpb.ExecuteReply{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_INVALID, Message: fmt.Sprint(err)}}

@@ -78,7 +78,7 @@ func byKey(h *history.History) []*keyOps {
 		k := at(h.Ops[i].Key)
 		k.ops = append(k.ops, i)
 	}
-	for _, g := range h.Ledger {
+	for _, g := range h.Gaps {
 		k := at(g.Key)
 		k.gaps = append(k.gaps, g)
 	}

@@ -15,13 +15,13 @@ import (
 // script parses a history of the key "k", with one operation per line:
 //
 //	1-2 alloc 1..3              called at 1, returned 1..3 at 2
-//	3-4 alloc 101 hole=4..100   declares a gap
+//	3-4 alloc 101 gap=4..100   declares a gap
 //	5-6 alloc 7 id=a replayed
 //	5-? alloc n=2               no reply
 //	5-6 failed n=2 err=busy
 //	7-8 read 3
 //	fault NAME 3-4 losses=1 planned
-//	ledger 4..100 advance
+//	recorded 4..100 advance
 func script(t testing.TB, text string) *history.History {
 	t.Helper()
 	h := &history.History{Step: 100}
@@ -38,17 +38,17 @@ func script(t testing.TB, text string) *history.History {
 				switch name, _, _ := strings.Cut(a, "="); name {
 				case "planned":
 					x.Planned = true
-				case "raised":
-					scan(t, a, "raised=%d", &x.Raised)
+				case "margin":
+					scan(t, a, "margin=%d", &x.Margin)
 				default:
 					scan(t, a, "losses=%d", &x.Losses)
 				}
 			}
 			h.Faults = append(h.Faults, x)
-		case "ledger":
+		case "recorded":
 			g := history.Gap{Key: "k", Cause: strings.Join(f[2:], " ")}
 			scan(t, f[1], "%d..%d", &g.From, &g.To)
-			h.Ledger = append(h.Ledger, g)
+			h.Gaps = append(h.Gaps, g)
 		default:
 			h.Ops = append(h.Ops, scriptOp(t, f))
 		}
@@ -81,8 +81,8 @@ func scriptOp(t testing.TB, f []string) history.Op {
 			}
 		case "count":
 			scan(t, value, "%d", &o.Count)
-		case "hole":
-			scan(t, value, "%d..%d", &o.HoleFrom, &o.HoleTo)
+		case "gap":
+			scan(t, value, "%d..%d", &o.GapFrom, &o.GapTo)
 		case "id":
 			o.Request = history.RequestID{value[0]}
 		case "err":
@@ -129,29 +129,29 @@ func TestGoodHistoriesPass(t *testing.T) {
 		"retry after a lost answer":                    "1-? alloc n=1 id=a\n2-3 alloc 2\n4-5 alloc 1 id=a replayed",
 		"a late copy of a refused call took it":        "1-2 failed n=1 id=a err=busy\n3-4 read 1\n5-6 alloc 1 id=a replayed",
 		"one id for two keys is the caller's business": "1-2 alloc 1 id=a",
-		"declared hole":                                "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 hole=2..100\n7-8 alloc 102",
-		"declared hole spans what was issued":          "1-2 alloc 1\n2-3 alloc 2\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 hole=1..100",
-		"read of the bound, then the hole":             "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 read 100\n7-8 alloc 101 hole=2..100",
+		"declared hole":                                "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 gap=2..100\n7-8 alloc 102",
+		"declared gap spans what was issued":           "1-2 alloc 1\n2-3 alloc 2\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 gap=1..100",
+		"read of the bound, then the hole":             "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 read 100\n7-8 alloc 101 gap=2..100",
 		"read of the bound, nothing follows":           "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 read 100",
-		"the answer that declared it was lost":         "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-? alloc n=1\n7-8 alloc 102\nledger 2..100 machine loss",
-		"two losses":                                   "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 hole=2..100\nfault machine-loss 7-8 losses=1\n9-10 alloc 201 hole=102..200",
-		"a read between two losses of one hole":        "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 read 17\nfault machine-loss 7-8 losses=1\n9-10 alloc 22 hole=2..21",
-		"the first of two losses went unheard":         "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-? alloc n=1\n6-7 alloc 7\nfault machine-loss 8-9 losses=1\n10-11 alloc 22 hole=2..21",
-		"the ledger has joined two holes":              "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 hole=2..100\nfault machine-loss 7-8 losses=1\n9-10 alloc 201 hole=102..200\nledger 2..200 machine loss",
-		"data was put back, and the ledger takes an old number for lost": "1-2 alloc 1\n3-? alloc n=1\n4-5 alloc 3\nfault reopen 6-7 losses=1 raised=50\n8-9 alloc 101 hole=3..100\nledger 2..2 machine loss",
-		"lost calls inside the hole":                                     "1-2 alloc 1\n3-? alloc n=5\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 hole=2..100",
-		"a window was lost":                                              "1-2 alloc 1 id=a\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 hole=2..100 id=a",
-		"a window was lost, as the server says":                          "3000000-3000001 alloc 1 id=a since=5\nfault machine-loss 3000002-3000003 losses=1\n5000000-5000001 alloc 101 hole=2..100 id=a since=4000000",
-		"the server says that it forgot":                                 "1-2 alloc 1 id=a\n3000000-3000001 alloc 2 id=a since=5",
-		"forgotten, and remembered again":                                "3000000-3000001 alloc 1 id=a since=5\n6000000-6000001 alloc 2 id=a since=5000000\n7000000-7000001 alloc 2 id=a since=5000000 replayed",
-		"taken unseen by a copy that came after a loss":                  "3000000-? alloc n=1 id=a\n3000002-3000003 alloc 1 id=a since=5 replayed\nfault machine-loss 3000004-3000005 losses=1\n3000006-3000007 alloc 3",
-		"forgotten, and taken unseen":                                    "1-? alloc n=1 id=a\n3000000-3000001 alloc 2 id=a since=5",
-		"advanced by an operator":                                        "1-2 alloc 1\n5-6 alloc 5001 hole=2..5000\nledger 2..5000 advance",
-		"failed calls took nothing":                                      "1-2 failed n=1 err=busy\n3-4 alloc 1",
-		"the last number":                                                "1-2 alloc 9223372036854775807 hole=1..9223372036854775806\nledger 1..9223372036854775806 advance",
-		"planned move":                                                   "fault drain 1-2 planned\n1-5 alloc 1\n6-7 alloc 2",
-		"planned move and a refusal of a bad call":                       "fault drain 1-2 planned\n1-5 failed n=1 err=invalid_argument",
-		"an unknown n is not forced into one hole":                       "1-? alloc n=2\n2-? alloc n=3\n3-4 alloc 3\n5-6 alloc 7",
+		"the answer that declared it was lost":         "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-? alloc n=1\n7-8 alloc 102\nrecorded 2..100 machine loss",
+		"two losses":                                   "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 gap=2..100\nfault machine-loss 7-8 losses=1\n9-10 alloc 201 gap=102..200",
+		"a read between two losses of one hole":        "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 read 17\nfault machine-loss 7-8 losses=1\n9-10 alloc 22 gap=2..21",
+		"the first of two losses went unheard":         "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-? alloc n=1\n6-7 alloc 7\nfault machine-loss 8-9 losses=1\n10-11 alloc 22 gap=2..21",
+		"the gap list has joined two holes":            "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 gap=2..100\nfault machine-loss 7-8 losses=1\n9-10 alloc 201 gap=102..200\nrecorded 2..200 machine loss",
+		"data was put back, and the gap list takes an old number for lost": "1-2 alloc 1\n3-? alloc n=1\n4-5 alloc 3\nfault reopen 6-7 losses=1 margin=50\n8-9 alloc 101 gap=3..100\nrecorded 2..2 machine loss",
+		"lost calls inside the hole":                                       "1-2 alloc 1\n3-? alloc n=5\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 gap=2..100",
+		"a window was lost":                                                "1-2 alloc 1 id=a\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 gap=2..100 id=a",
+		"a window was lost, as the server says":                            "3000000-3000001 alloc 1 id=a since=5\nfault machine-loss 3000002-3000003 losses=1\n5000000-5000001 alloc 101 gap=2..100 id=a since=4000000",
+		"the server says that it forgot":                                   "1-2 alloc 1 id=a\n3000000-3000001 alloc 2 id=a since=5",
+		"forgotten, and remembered again":                                  "3000000-3000001 alloc 1 id=a since=5\n6000000-6000001 alloc 2 id=a since=5000000\n7000000-7000001 alloc 2 id=a since=5000000 replayed",
+		"taken unseen by a copy that came after a loss":                    "3000000-? alloc n=1 id=a\n3000002-3000003 alloc 1 id=a since=5 replayed\nfault machine-loss 3000004-3000005 losses=1\n3000006-3000007 alloc 3",
+		"forgotten, and taken unseen":                                      "1-? alloc n=1 id=a\n3000000-3000001 alloc 2 id=a since=5",
+		"advanced by an operator":                                          "1-2 alloc 1\n5-6 alloc 5001 gap=2..5000\nrecorded 2..5000 advance",
+		"failed calls took nothing":                                        "1-2 failed n=1 err=busy\n3-4 alloc 1",
+		"the last number":                                                  "1-2 alloc 9223372036854775807 gap=1..9223372036854775806\nrecorded 1..9223372036854775806 advance",
+		"planned move":                                                     "fault drain 1-2 planned\n1-5 alloc 1\n6-7 alloc 2",
+		"planned move and a refusal of a bad call":                         "fault drain 1-2 planned\n1-5 failed n=1 err=invalid_argument",
+		"an unknown n is not forced into one hole":                         "1-? alloc n=2\n2-? alloc n=3\n3-4 alloc 3\n5-6 alloc 7",
 	} {
 		t.Run(name, func(t *testing.T) {
 			if r := Check(script(t, text), Options{}); !r.OK {
@@ -172,23 +172,23 @@ func TestCheckReportsCorrectViolationKindForInvalidHistories(t *testing.T) {
 		{"reorder", "1-2 alloc 2\n3-4 alloc 1", Reorder},
 		{"reorder seen through a third", "1-2 alloc 3\n1-9 alloc 2\n4-5 alloc 1", Reorder},
 		{"going back after a restart", "1-2 alloc 1..50\nfault kill 3-4\n5-6 alloc 20", Duplicate},
-		{"hole", "1-2 alloc 1\n3-4 alloc 3", Undeclared},
-		{"hole at the very start", "1-2 alloc 2", Undeclared},
+		{"gap", "1-2 alloc 1\n3-4 alloc 3", Undeclared},
+		{"gap at the very start", "1-2 alloc 2", Undeclared},
 		{"more missing than lost calls took", "1-2 alloc 1\n3-? alloc n=1\n4-5 alloc 4", Undeclared},
-		{"one lost call cannot fill two holes", "1-? alloc n=1\n2-3 alloc 2\n4-5 alloc 4", Undeclared},
+		{"one lost call cannot fill two gaps", "1-? alloc n=1\n2-3 alloc 2\n4-5 alloc 4", Undeclared},
 		{"a lost call took its numbers before it was called", "1-2 alloc 2\n3-? alloc n=1", Undeclared},
 		{"a lost call takes all of its numbers or none", "1-? alloc n=3\n2-3 alloc 3", Undeclared},
 		{"lost calls of the wrong sizes", "1-? alloc n=3\n1-? alloc n=5\n2-3 alloc 8\n4-5 alloc 9", Undeclared},
 		{"a failed call took a number", "1-2 failed n=1\n3-4 alloc 2", Undeclared},
-		{"declared too small", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 hole=50..100", Undeclared},
-		{"of two losses the first is not declared, and all heard", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n6-7 alloc 7\nfault machine-loss 8-9 losses=1\n10-11 alloc 22 hole=2..21", Undeclared},
-		{"an unheard call does not stand for a loss", "1-2 alloc 1\n5-? alloc n=1\n6-7 alloc 7\nfault machine-loss 8-9 losses=1\n10-11 alloc 22 hole=2..21", Undeclared},
-		{"a hole that another declared does not cover what came before it", "1-2 alloc 1\n3-4 alloc 5\nfault machine-loss 5-6 losses=1\n7-8 alloc 11 hole=2..10", Undeclared},
-		{"a read inside the hole of one loss", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 read 17\n9-10 alloc 22 hole=2..21", Undeclared},
-		{"a read inside a hole before its first loss", "1-2 alloc 1\n3-4 read 17\nfault machine-loss 5-6 losses=1\nfault machine-loss 7-8 losses=1\n9-10 alloc 22 hole=2..21", Undeclared},
-		{"data put back before the answer excuses no silence", "1-2 alloc 1\n3-? alloc n=1\nfault reopen 4-5 losses=1 raised=50\n6-7 alloc 3\nledger 2..2 machine loss", Unannounced},
-		{"nor does data put back after it, where more is missing than was asked for", "1-2 alloc 1\n3-? alloc n=1\n4-5 alloc 101\nfault reopen 6-7 losses=1 raised=150\nledger 2..100 machine loss", Unannounced},
-		{"hole in the ledger, the first answer is silent", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101\nledger 2..100 machine loss", Unannounced},
+		{"declared too small", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 gap=50..100", Undeclared},
+		{"of two losses the first is not declared, and all heard", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n6-7 alloc 7\nfault machine-loss 8-9 losses=1\n10-11 alloc 22 gap=2..21", Undeclared},
+		{"an unheard call does not stand for a loss", "1-2 alloc 1\n5-? alloc n=1\n6-7 alloc 7\nfault machine-loss 8-9 losses=1\n10-11 alloc 22 gap=2..21", Undeclared},
+		{"a gap that another declared does not cover what came before it", "1-2 alloc 1\n3-4 alloc 5\nfault machine-loss 5-6 losses=1\n7-8 alloc 11 gap=2..10", Undeclared},
+		{"a read inside the gap of one loss", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 read 17\n9-10 alloc 22 gap=2..21", Undeclared},
+		{"a read inside a gap before its first loss", "1-2 alloc 1\n3-4 read 17\nfault machine-loss 5-6 losses=1\nfault machine-loss 7-8 losses=1\n9-10 alloc 22 gap=2..21", Undeclared},
+		{"data put back before the answer excuses no silence", "1-2 alloc 1\n3-? alloc n=1\nfault reopen 4-5 losses=1 margin=50\n6-7 alloc 3\nrecorded 2..2 machine loss", Unannounced},
+		{"nor does data put back after it, where more is missing than was asked for", "1-2 alloc 1\n3-? alloc n=1\n4-5 alloc 101\nfault reopen 6-7 losses=1 margin=150\nrecorded 2..100 machine loss", Unannounced},
+		{"gap in the gap list, the first answer is silent", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101\nrecorded 2..100 machine loss", Unannounced},
 		{"stale read", "1-2 alloc 1..2\n3-4 alloc 3\n5-6 read 2", StaleRead},
 		{"read of nothing after an answer", "1-2 alloc 1\n3-4 read 0", StaleRead},
 		{"reads going back", "1-9 alloc 1\n2-3 read 1\n4-5 read 0", StaleRead},
@@ -202,9 +202,9 @@ func TestCheckReportsCorrectViolationKindForInvalidHistories(t *testing.T) {
 		{"replay with another number", "1-2 alloc 1 id=a\n3-4 alloc 2 id=a replayed", Replay},
 		{"replay with another number, not marked", "1-2 alloc 1 id=a\n3-4 alloc 2 id=a", Replay},
 		{"replay with another number, and the server claims to remember", "3000000-3000001 alloc 1 id=a\n3000003-3000004 alloc 2 id=a since=5", Replay},
-		{"a loss does not excuse a server that claims to remember", "3000000-3000001 alloc 1 id=a since=5\nfault machine-loss 3000002-3000003 losses=1\n5000000-5000001 alloc 101 hole=2..100 id=a since=5", Replay},
+		{"a loss does not excuse a server that claims to remember", "3000000-3000001 alloc 1 id=a since=5\nfault machine-loss 3000002-3000003 losses=1\n5000000-5000001 alloc 101 gap=2..100 id=a since=5", Replay},
 		{"nor does the first answer, if the second claims to remember", "3000000-3000001 alloc 1 id=a since=2999999\n3000003-3000004 alloc 2 id=a since=5", Replay},
-		{"nor an answer that does not say, if a repetition does", "3000000-3000001 alloc 1 id=a\nfault machine-loss 3000002-3000003 losses=1\n3000004-3000005 alloc 101 hole=2..100 id=a\n5000000-5000001 alloc 101 id=a since=5 replayed", Replay},
+		{"nor an answer that does not say, if a repetition does", "3000000-3000001 alloc 1 id=a\nfault machine-loss 3000002-3000003 losses=1\n3000004-3000005 alloc 101 gap=2..100 id=a\n5000000-5000001 alloc 101 id=a since=5 replayed", Replay},
 		{"a loss after the second answer does not excuse it", "1-2 alloc 1 id=a\n3-4 alloc 2 id=a\nfault machine-loss 5-6 losses=1", Replay},
 		{"a loss before the first call does not excuse the second answer", "fault machine-loss 1-2 losses=1\n4000000000-4000000001 alloc 1 id=a\n4000000002-4000000003 alloc 2 id=a", Replay},
 		{"numbers taken unseen by a copy, and the server claims to remember", "3000000-? alloc n=1 id=a\nfault machine-loss 3000001-3000002 losses=1\n4000000000-4000000001 alloc 1 id=a since=5 replayed\n4000000002-4000000003 alloc 3", Undeclared},
@@ -212,19 +212,19 @@ func TestCheckReportsCorrectViolationKindForInvalidHistories(t *testing.T) {
 		{"two originals", "1-2 alloc 1 id=a\n3-4 alloc 1 id=a", Replay},
 		{"replayed number given to another", "1-2 alloc 1 id=a\n3-4 alloc 1\n5-6 alloc 1 id=a replayed", Duplicate},
 		{"retry takes a second number unseen", "1-? alloc n=1 id=a\n2-3 alloc 1 id=a replayed\n4-5 alloc 3", Undeclared},
-		{"loss beyond a step", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 102 hole=2..101\n7-8 alloc 103", ""},
-		{"loss far beyond a step", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 103 hole=2..102", ExcessLoss},
-		{"a long call that has its answer excuses nothing", "1-2 alloc 1..500\nfault machine-loss 3-4 losses=1\n5-6 alloc 702 hole=501..701", ExcessLoss},
-		{"a lost call's numbers beside a step", "1-2 alloc 1\n2-? alloc n=50\nfault machine-loss 3-4 losses=1\n5-6 alloc 152 hole=2..151", ""},
-		{"more than a lost call's numbers beside a step", "1-2 alloc 1\n2-? alloc n=50\nfault machine-loss 3-4 losses=1\n5-6 alloc 153 hole=2..152", ExcessLoss},
-		{"a raise for a call that gave up", "1-2 alloc 1\n1-2 failed n=300 err=busy\n1-2 failed n=200 err=busy\nfault machine-loss 3-4 losses=1\n5-6 alloc 402 hole=2..401", ""},
-		{"more than a raise for a call that gave up", "1-2 alloc 1\n1-2 failed n=300 err=busy\n1-2 failed n=200 err=busy\nfault machine-loss 3-4 losses=1\n5-6 alloc 403 hole=2..402", ExcessLoss},
-		{"a raise for a call that was answered elsewhere", "1-2 alloc 1\n2-9 alloc 402..701 hole=2..401\nfault machine-loss 3-4 losses=1", ""},
-		{"a raise for a call after the loss", "1-2 alloc 1\n5-9 alloc 402..701 hole=2..401\nfault machine-loss 3-4 losses=1", ExcessLoss},
-		{"two holes, one loss", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 hole=2..100\n9-10 alloc 201 hole=102..200", ExcessLoss},
-		{"loss before any fault", "1-2 alloc 1\n3-4 alloc 101 hole=2..100\nfault machine-loss 5-6 losses=1", ExcessLoss},
-		{"loss in a planned operation", "1-2 alloc 1\nfault drain 3-4 planned\n5-6 alloc 101 hole=2..100", ExcessLoss},
-		{"loss in a process crash", "1-2 alloc 1\nfault kill-alloc 3-4\n5-6 alloc 101 hole=2..100", ExcessLoss},
+		{"loss beyond a step", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 102 gap=2..101\n7-8 alloc 103", ""},
+		{"loss far beyond a step", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 103 gap=2..102", ExcessLoss},
+		{"a long call that has its answer excuses nothing", "1-2 alloc 1..500\nfault machine-loss 3-4 losses=1\n5-6 alloc 702 gap=501..701", ExcessLoss},
+		{"a lost call's numbers beside a step", "1-2 alloc 1\n2-? alloc n=50\nfault machine-loss 3-4 losses=1\n5-6 alloc 152 gap=2..151", ""},
+		{"more than a lost call's numbers beside a step", "1-2 alloc 1\n2-? alloc n=50\nfault machine-loss 3-4 losses=1\n5-6 alloc 153 gap=2..152", ExcessLoss},
+		{"a reservation for a call that gave up", "1-2 alloc 1\n1-2 failed n=300 err=busy\n1-2 failed n=200 err=busy\nfault machine-loss 3-4 losses=1\n5-6 alloc 402 gap=2..401", ""},
+		{"more than a reservation for a call that gave up", "1-2 alloc 1\n1-2 failed n=300 err=busy\n1-2 failed n=200 err=busy\nfault machine-loss 3-4 losses=1\n5-6 alloc 403 gap=2..402", ExcessLoss},
+		{"a reservation for a call that was answered elsewhere", "1-2 alloc 1\n2-9 alloc 402..701 gap=2..401\nfault machine-loss 3-4 losses=1", ""},
+		{"a reservation for a call after the loss", "1-2 alloc 1\n5-9 alloc 402..701 gap=2..401\nfault machine-loss 3-4 losses=1", ExcessLoss},
+		{"two gaps, one loss", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 gap=2..100\n9-10 alloc 201 gap=102..200", ExcessLoss},
+		{"loss before any fault", "1-2 alloc 1\n3-4 alloc 101 gap=2..100\nfault machine-loss 5-6 losses=1", ExcessLoss},
+		{"loss in a planned operation", "1-2 alloc 1\nfault drain 3-4 planned\n5-6 alloc 101 gap=2..100", ExcessLoss},
+		{"loss in a process crash", "1-2 alloc 1\nfault kill-alloc 3-4\n5-6 alloc 101 gap=2..100", ExcessLoss},
 		{"never served again", "1-2 alloc 1\nfault kill-alloc 3-4\n5-6 failed n=1 err=unavailable", Unavailable},
 		{"failed call in a planned operation", "fault drain 1-2 planned\n1-5 failed n=1 err=busy\n6-7 alloc 1", FailedCall},
 		{"lost call in a planned operation", "fault drain 1-2 planned\n1-? alloc n=1\n6-7 alloc 1", FailedCall},
@@ -233,8 +233,8 @@ func TestCheckReportsCorrectViolationKindForInvalidHistories(t *testing.T) {
 		{"past the last number", "1-2 alloc 9223372036854775807 n=2", Malformed},
 		{"negative read", "1-2 read -1", Malformed},
 		{"replayed without an id", "1-2 alloc 1 replayed", Malformed},
-		{"discontinuity that does not end at prev", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 hole=2..99", Malformed},
-		{"discontinuity backwards", "1-2 alloc 9 hole=10..8", Malformed},
+		{"discontinuity that does not end at prev", "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 gap=2..99", Malformed},
+		{"discontinuity backwards", "1-2 alloc 9 gap=10..8", Malformed},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
@@ -304,7 +304,7 @@ func TestCheckerMeasuresDowntimePerFaultAndRejectsExcessiveDowntime(t *testing.T
 }
 
 func TestReportJSONContainsExpectedCounts(t *testing.T) {
-	h := script(t, "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 hole=2..100\n7-8 alloc 101\n9-? alloc n=1")
+	h := script(t, "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 gap=2..100\n7-8 alloc 101\n9-? alloc n=1")
 	h.Seed, h.Skipped = 99, []string{"netem"}
 	r := Check(h, Options{Keep: 1})
 	if r.Seed != 99 || r.Operations != 4 || r.Faults["machine-loss"] != 1 || !slices.Equal(r.Skipped, []string{"netem"}) ||

@@ -11,7 +11,7 @@
 // In the spaces of History.Exact, the numbers of each key must also be exactly 1..n.
 //
 // The checker has no false positives: a correct cluster cannot produce what it reports. If the
-// history includes the recorded gaps (History.Ledger), it finds every violation that clients can
+// history includes the recorded gaps (History.Gaps), it finds every violation that clients can
 // observe, with one exception. Whether operations with unknown outcomes and many different counts
 // can account exactly for the missing numbers is a subset-sum problem. The search is bounded; past
 // the bound the numbers are accepted and counted in Report.Unproven.

@@ -13,12 +13,12 @@ import (
 // ignored, so their numbers count as missing.
 func (c *checker) checkExact(k *keyOps) {
 	// Disaster recovery skips numbers on purpose, so a history that includes one cannot be gapless.
-	if !history.InSpaces(c.h.Exact, k.key) || slices.ContainsFunc(c.h.Faults, func(f history.Fault) bool { return f.Raised > 0 }) {
+	if !history.InSpaces(c.h.Exact, k.key) || slices.ContainsFunc(c.h.Faults, func(f history.Fault) bool { return f.Margin > 0 }) {
 		return
 	}
 	c.r.ExactKeys++
 	for _, g := range k.gaps {
-		c.fail(Inexact, 1, k.key, fmt.Sprintf("the ledger has the gap %d..%d", g.From, g.To))
+		c.fail(Inexact, 1, k.key, fmt.Sprintf("the gap list has the gap %d..%d", g.From, g.To))
 	}
 	answers := map[history.RequestID]int{}
 	var firsts []int

@@ -13,11 +13,11 @@ func TestCheckRejectsMissingNumbersInExactSpaces(t *testing.T) {
 	}
 	unknown := history.Op{Kind: history.Alloc, N: 1, Request: history.RequestID{9}}
 	replayed, forgotten, afterGap := got(9, 2), got(1, 2), got(2, 5)
-	replayed.Replayed, forgotten.WindowSince, afterGap.HoleFrom, afterGap.HoleTo = true, 15, 2, 4
+	replayed.Replayed, forgotten.WindowSince, afterGap.GapFrom, afterGap.GapTo = true, 15, 2, 4
 	gap := []history.Gap{{Key: key, From: 2, To: 4}}
 	for name, tc := range map[string]struct {
 		ops     []history.Op
-		ledger  []history.Gap
+		gaps    []history.Gap
 		raised  int64
 		inexact bool
 	}{
@@ -26,11 +26,11 @@ func TestCheckRejectsMissingNumbersInExactSpaces(t *testing.T) {
 		"the first is missing":   {ops: []history.Op{unknown, got(1, 2)}, inexact: true},
 		"the last is missing":    {ops: []history.Op{got(1, 1), unknown, {Kind: history.Current, Outcome: history.OK, Value: 2}}, inexact: true},
 		"a request is forgotten": {ops: []history.Op{got(1, 1), forgotten}, inexact: true},
-		"a gap is declared":      {ops: []history.Op{got(1, 1), afterGap}, ledger: gap, inexact: true},
-		"an operator raised it":  {ops: []history.Op{got(1, 1), afterGap}, ledger: gap, raised: 3},
+		"a gap is declared":      {ops: []history.Op{got(1, 1), afterGap}, gaps: gap, inexact: true},
+		"an operator raised it":  {ops: []history.Op{got(1, 1), afterGap}, gaps: gap, raised: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := &history.History{Ledger: tc.ledger, Faults: []history.Fault{{Name: "loss", Start: 1, End: 2, Losses: 1, Raised: tc.raised}}}
+			h := &history.History{Gaps: tc.gaps, Faults: []history.Fault{{Name: "loss", Start: 1, End: 2, Losses: 1, Margin: tc.raised}}}
 			for i, o := range tc.ops {
 				o.Key, o.Call, o.Return = key, int64(10*i+10), int64(10*i+11)
 				h.Ops = append(h.Ops, o)

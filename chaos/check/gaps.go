@@ -76,7 +76,7 @@ func (c *checker) checkAnnounced(l *numberLine) {
 // part of the gap above the highest number that clients had received must be attributable to calls
 // with unknown outcomes.
 func (c *checker) declaredLater(l *numberLine, h declaredGap, high int64, it *item) bool {
-	putBack := func(f history.Fault) bool { return f.Raised > 0 && f.End >= it.ret }
+	putBack := func(f history.Fault) bool { return f.Margin > 0 && f.End >= it.ret }
 	return h.declared == forever && slices.ContainsFunc(c.h.Faults, putBack) &&
 		newFiller(l.unknown).add(h.to-max(high, h.from-1), it.ret)
 }

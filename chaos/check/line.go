@@ -104,12 +104,12 @@ func (c *checker) line(k *keyOps) *numberLine {
 			requests[o.Request] = append(requests[o.Request], i)
 		case o.Outcome == history.OK:
 			c.r.Allocated += int(o.Count)
-			l.items = append(l.items, item{lo: o.First, hi: o.Last(), call: o.Call, ret: o.Return, op: i, hasGap: o.HoleTo != 0})
+			l.items = append(l.items, item{lo: o.First, hi: o.Last(), call: o.Call, ret: o.Return, op: i, hasGap: o.GapTo != 0})
 		default:
 			l.unknown = append(l.unknown, unknown{int64(o.N), o.Call})
 		}
-		if o.Outcome == history.OK && o.HoleTo != 0 {
-			l.gaps = append(l.gaps, declaredGap{from: o.HoleFrom, to: o.HoleTo, declared: o.Return, op: i})
+		if o.Outcome == history.OK && o.GapTo != 0 {
+			l.gaps = append(l.gaps, declaredGap{from: o.GapFrom, to: o.GapTo, declared: o.Return, op: i})
 		}
 	}
 	for id, ops := range requests {
@@ -161,10 +161,10 @@ func malformed(o *history.Op) string {
 		return "the numbers pass 2^63-1"
 	case o.Replayed && o.Request.IsZero():
 		return "replayed, but there was no request id"
-	case o.HoleTo != 0 && (o.HoleFrom < 1 || o.HoleFrom > o.HoleTo):
-		return fmt.Sprintf("discontinuity %d..%d", o.HoleFrom, o.HoleTo)
-	case o.HoleTo != 0 && o.HoleTo != o.First-1:
-		return fmt.Sprintf("the discontinuity ends at %d, not just before first %d", o.HoleTo, o.First)
+	case o.GapTo != 0 && (o.GapFrom < 1 || o.GapFrom > o.GapTo):
+		return fmt.Sprintf("discontinuity %d..%d", o.GapFrom, o.GapTo)
+	case o.GapTo != 0 && o.GapTo != o.First-1:
+		return fmt.Sprintf("the discontinuity ends at %d, not just before first %d", o.GapTo, o.First)
 	}
 	return ""
 }

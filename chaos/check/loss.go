@@ -15,7 +15,7 @@ func (c *checker) lossAllowed(l *numberLine, declared int64) int64 {
 	allowed := int64(0)
 	for i := range c.h.Faults {
 		if f := &c.h.Faults[i]; c.mayAffect(l, f, 0, declared) {
-			allowed += f.Raised + int64(f.Losses)*(c.o.Step+c.largestWaiting(l, f, declared))
+			allowed += f.Margin + int64(f.Losses)*(c.o.Step+c.largestWaiting(l, f, declared))
 		}
 	}
 	for _, u := range l.unknown {

@@ -25,10 +25,10 @@ type oracle struct {
 
 type oracleKey struct {
 	cur, floor, bound int64
-	// holeFrom..holeTo is a gap not yet reported to a caller. holeTo is 0 if there is none.
-	holeFrom, holeTo int64
-	window           map[history.RequestID]history.Op
-	since            int64 // when the deduplication cache was last emptied
+	// gapFrom..gapTo is a gap not yet reported to a caller. gapTo is 0 if there is none.
+	gapFrom, gapTo int64
+	window         map[history.RequestID]history.Op
+	since          int64 // when the deduplication cache was last emptied
 }
 
 type oracleOp struct {
@@ -43,7 +43,7 @@ type oracleParams struct {
 	unknown         bool
 	requests        bool
 	losses          bool
-	ledger          bool
+	gaps            bool
 }
 
 // tick advances the clock by 10 ms, so that events stay distinguishable at the millisecond
@@ -163,7 +163,7 @@ func (o *oracle) apply() {
 	op := o.h.Ops[x.op]
 	k := o.key(op.Key)
 	if op.Kind == history.Current {
-		x.answer = history.Op{Outcome: history.OK, Value: max(k.cur, k.holeTo)}
+		x.answer = history.Op{Outcome: history.OK, Value: max(k.cur, k.gapTo)}
 		return
 	}
 	since := int64(0)
@@ -176,9 +176,9 @@ func (o *oracle) apply() {
 		return
 	}
 	a := history.Op{Outcome: history.OK, Count: op.N, WindowSince: since}
-	if k.holeTo > 0 {
-		a.HoleFrom, a.HoleTo = k.holeFrom, k.holeTo
-		k.cur, k.holeTo = k.holeTo, 0
+	if k.gapTo > 0 {
+		a.GapFrom, a.GapTo = k.gapFrom, k.gapTo
+		k.cur, k.gapTo = k.gapTo, 0
 		k.floor, k.bound = k.cur, k.cur
 	}
 	if k.cur+int64(op.N) > k.bound {
@@ -198,7 +198,7 @@ func (o *oracle) answer() {
 		op := &o.h.Ops[x.op]
 		op.Return = o.tick()
 		op.Outcome, op.First, op.Count, op.Value = x.answer.Outcome, x.answer.First, x.answer.Count, x.answer.Value
-		op.HoleFrom, op.HoleTo, op.Replayed, op.WindowSince = x.answer.HoleFrom, x.answer.HoleTo, x.answer.Replayed, x.answer.WindowSince
+		op.GapFrom, op.GapTo, op.Replayed, op.WindowSince = x.answer.GapFrom, x.answer.GapTo, x.answer.Replayed, x.answer.WindowSince
 		o.close(x)
 		return
 	}
@@ -216,7 +216,7 @@ func (o *oracle) answer() {
 // it does so, and how many numbers it reserves, is random.
 func (o *oracle) reserveFor(op *history.Op) {
 	k := o.key(op.Key)
-	if k.holeTo > 0 || k.cur+int64(op.N) <= k.bound || !rapid.Bool().Draw(o.t, "raised") {
+	if k.gapTo > 0 || k.cur+int64(op.N) <= k.bound || !rapid.Bool().Draw(o.t, "raised") {
 		return
 	}
 	k.floor = k.cur
@@ -249,12 +249,12 @@ func (o *oracle) machineLoss(p oracleParams) {
 	for name, k := range o.keys {
 		clear(k.window)
 		k.since = o.now
-		if k.holeTo > 0 || k.floor == k.bound {
+		if k.gapTo > 0 || k.floor == k.bound {
 			continue
 		}
-		k.holeFrom, k.holeTo = k.floor+1, k.bound
-		if p.ledger {
-			o.h.Ledger = append(o.h.Ledger, history.Gap{Key: name, From: k.holeFrom, To: k.holeTo, Cause: "machine loss"})
+		k.gapFrom, k.gapTo = k.floor+1, k.bound
+		if p.gaps {
+			o.h.Gaps = append(o.h.Gaps, history.Gap{Key: name, From: k.gapFrom, To: k.gapTo, Cause: "machine loss"})
 		}
 	}
 }

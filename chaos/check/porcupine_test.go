@@ -19,7 +19,7 @@ type counter struct {
 	known bool
 }
 
-func model(holes []declaredGap) porcupine.Model {
+func model(gaps []declaredGap) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return counter{known: true} },
 		Step: func(state, input, output any) (bool, any) {
@@ -29,7 +29,7 @@ func model(holes []declaredGap) porcupine.Model {
 				if o.Value == s.at {
 					return true, s
 				}
-				for _, h := range holes {
+				for _, h := range gaps {
 					if o.Value == h.to && h.from-1 <= s.at && s.at <= h.to {
 						return true, counter{at: h.to}
 					}
@@ -37,16 +37,16 @@ func model(holes []declaredGap) porcupine.Model {
 				return false, s
 			case o.Outcome == history.Unknown:
 				next := s.at + int64(o.N)
-				for _, h := range holes {
+				for _, h := range gaps {
 					if s.at < h.from-1 && h.from-1 < next || s.at < h.to && h.to < next {
 						return false, s // an allocation cannot lie partly inside a gap
 					}
 				}
 				return true, counter{at: next}
-			case o.HoleTo != 0:
-				return o.HoleFrom-1 <= s.at && s.at <= o.HoleTo, counter{o.Last(), true}
+			case o.GapTo != 0:
+				return o.GapFrom-1 <= s.at && s.at <= o.GapTo, counter{o.Last(), true}
 			}
-			for _, h := range holes {
+			for _, h := range gaps {
 				if o.First-1 == h.to && !s.known {
 					return false, s
 				}
@@ -59,11 +59,11 @@ func model(holes []declaredGap) porcupine.Model {
 }
 
 func porcupineAccepts(h *history.History) bool {
-	var holes []declaredGap
+	var gaps []declaredGap
 	var ops []porcupine.Operation
 	for i, o := range h.Ops {
-		if o.HoleTo != 0 {
-			holes = append(holes, declaredGap{from: o.HoleFrom, to: o.HoleTo})
+		if o.GapTo != 0 {
+			gaps = append(gaps, declaredGap{from: o.GapFrom, to: o.GapTo})
 		}
 		ret := o.Return
 		switch {
@@ -76,7 +76,7 @@ func porcupineAccepts(h *history.History) bool {
 		}
 		ops = append(ops, porcupine.Operation{ClientId: i, Input: o, Call: o.Call, Output: o, Return: ret})
 	}
-	return porcupine.CheckOperations(model(holes), ops)
+	return porcupine.CheckOperations(model(gaps), ops)
 }
 
 func accepts(h *history.History) (bool, *Report) {
@@ -145,10 +145,10 @@ func change(t *rapid.T, h *history.History) {
 		o.Call += by
 	case o.Kind == history.Current:
 		o.Value = max(0, o.Value+by)
-	case o.HoleTo == 0:
+	case o.GapTo == 0:
 		o.First = max(1, o.First+by)
 	default:
-		o.HoleFrom = min(max(1, o.HoleFrom+by), o.HoleTo)
+		o.GapFrom = min(max(1, o.GapFrom+by), o.GapTo)
 	}
 }
 
@@ -158,8 +158,8 @@ func TestCheckerAgreesWithPorcupineOnScriptedHistories(t *testing.T) {
 		"1-? alloc n=3\n1-? alloc n=5\n2-3 alloc 9",
 		"1-? alloc n=3\n1-? alloc n=5\n2-3 alloc 8\n4-5 alloc 9",
 		"1-9 alloc 1..5\n2-3 read 3",
-		"1-2 alloc 1\n3-4 alloc 5\n7-8 alloc 11 hole=2..10",
-		"1-2 alloc 1\n5-6 read 10\n7-8 alloc 11 hole=2..10",
+		"1-2 alloc 1\n3-4 alloc 5\n7-8 alloc 11 gap=2..10",
+		"1-2 alloc 1\n5-6 read 10\n7-8 alloc 11 gap=2..10",
 	} {
 		t.Run(fmt.Sprintf("%.20q", text), func(t *testing.T) {
 			h := script(t, text)

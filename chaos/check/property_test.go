@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 )
 
-var everything = oracleParams{keys: 2, ops: 40, nMax: 4, reads: true, unknown: true, requests: true, losses: true, ledger: true}
+var everything = oracleParams{keys: 2, ops: 40, nMax: 4, reads: true, unknown: true, requests: true, losses: true, gaps: true}
 
 func TestHistoriesOfACorrectServiceAlwaysPass(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
@@ -57,15 +57,15 @@ func TestCheckDetectsEachInjectedViolation(t *testing.T) {
 			apply: readFuture, want: []Kind{FutureRead},
 		},
 		{
-			name: "a hole", params: oracleParams{keys: 2, ops: 40, nMax: 4, reads: true, unknown: true, requests: true},
+			name: "a gap", params: oracleParams{keys: 2, ops: 40, nMax: 4, reads: true, unknown: true, requests: true},
 			apply: skipNumbers, want: []Kind{Undeclared},
 		},
 		{
-			name: "a discontinuity concealed", params: oracleParams{keys: 2, ops: 40, nMax: 4, reads: true, unknown: true, losses: true, ledger: true},
+			name: "a discontinuity concealed", params: oracleParams{keys: 2, ops: 40, nMax: 4, reads: true, unknown: true, losses: true, gaps: true},
 			apply: conceal, want: []Kind{Unannounced},
 		},
 		{
-			name: "a discontinuity concealed, without the ledger", params: oracleParams{keys: 2, ops: 40, nMax: 4, reads: true, losses: true},
+			name: "a discontinuity concealed, without the gap list", params: oracleParams{keys: 2, ops: 40, nMax: 4, reads: true, losses: true},
 			apply: conceal, want: []Kind{Undeclared},
 		},
 		{
@@ -77,7 +77,7 @@ func TestCheckDetectsEachInjectedViolation(t *testing.T) {
 			apply: claimMemory, want: []Kind{Replay},
 		},
 		{
-			name: "a loss beyond the step", params: oracleParams{keys: 2, ops: 40, nMax: 4, losses: true, ledger: true},
+			name: "a loss beyond the step", params: oracleParams{keys: 2, ops: 40, nMax: 4, losses: true, gaps: true},
 			apply: loseMore, want: []Kind{ExcessLoss},
 		},
 	} {
@@ -119,7 +119,7 @@ func choose(t *rapid.T, h *history.History, fits func(*history.Op) bool) *histor
 }
 
 func answered(o *history.Op) bool { return o.Outcome == history.OK && o.Kind == history.Alloc }
-func plain(o *history.Op) bool    { return answered(o) && o.Request.IsZero() && o.HoleTo == 0 }
+func plain(o *history.Op) bool    { return answered(o) && o.Request.IsZero() && o.GapTo == 0 }
 func read(o *history.Op) bool     { return o.Outcome == history.OK && o.Kind == history.Current }
 
 func giveTwice(t *rapid.T, h *history.History) bool {
@@ -210,13 +210,13 @@ func skipNumbers(t *rapid.T, h *history.History) bool {
 
 func conceal(t *rapid.T, h *history.History) bool {
 	a := choose(t, h, func(o *history.Op) bool {
-		return o.HoleTo != 0 && o.Outcome == history.OK &&
-			!slices.ContainsFunc(h.Ops, func(p history.Op) bool { return answered(&p) && p.Key == o.Key && p.Last() == o.HoleTo })
+		return o.GapTo != 0 && o.Outcome == history.OK &&
+			!slices.ContainsFunc(h.Ops, func(p history.Op) bool { return answered(&p) && p.Key == o.Key && p.Last() == o.GapTo })
 	})
 	if a == nil {
 		return false
 	}
-	a.HoleFrom, a.HoleTo = 0, 0
+	a.GapFrom, a.GapTo = 0, 0
 	return true
 }
 
@@ -249,7 +249,7 @@ func claimMemory(t *rapid.T, h *history.History) bool {
 }
 
 func loseMore(t *rapid.T, h *history.History) bool {
-	a := choose(t, h, func(o *history.Op) bool { return o.HoleTo != 0 && o.Outcome == history.OK })
+	a := choose(t, h, func(o *history.Op) bool { return o.GapTo != 0 && o.Outcome == history.OK })
 	if a == nil {
 		return false
 	}
@@ -258,7 +258,7 @@ func loseMore(t *rapid.T, h *history.History) bool {
 		largest = max(largest, int64(h.Ops[i].N))
 	}
 	by := (h.Step+largest)*int64(len(h.Faults)) + 1
-	from := a.HoleTo
+	from := a.GapTo
 	for i := range h.Ops {
 		o := &h.Ops[i]
 		if o.Key != a.Key || o.Outcome != history.OK {
@@ -267,18 +267,18 @@ func loseMore(t *rapid.T, h *history.History) bool {
 		if o.First > from {
 			o.First += by
 		}
-		if o.HoleFrom > from {
-			o.HoleFrom += by
+		if o.GapFrom > from {
+			o.GapFrom += by
 		}
-		if o.HoleTo >= from {
-			o.HoleTo += by
+		if o.GapTo >= from {
+			o.GapTo += by
 		}
 		if o.Value >= from {
 			o.Value += by
 		}
 	}
-	for i := range h.Ledger {
-		g := &h.Ledger[i]
+	for i := range h.Gaps {
+		g := &h.Gaps[i]
 		if g.Key != a.Key {
 			continue
 		}

@@ -58,7 +58,7 @@ func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 		j := i
 		for ; j < len(answered) && c.h.Ops[answered[j]].First == o.First; j++ {
 			p := &c.h.Ops[answered[j]]
-			it.hasGap = it.hasGap || p.HoleTo != 0
+			it.hasGap = it.hasGap || p.GapTo != 0
 			if !p.Replayed {
 				originals++
 			}

@@ -29,9 +29,9 @@ const (
 	TornRead Kind = "torn read"
 	// Undeclared means that numbers were skipped silently. They lie in no reported gap, and no call
 	// with an unknown outcome can have consumed them.
-	Undeclared Kind = "undeclared hole"
+	Undeclared Kind = "undeclared gap"
 	// Unannounced means that the first allocation after a recorded gap did not report the gap.
-	Unannounced Kind = "unannounced hole"
+	Unannounced Kind = "unannounced gap"
 	// Inexact means that a key in a gapless space skipped a number or gave one request two results.
 	Inexact Kind = "not 1..n"
 	// ExcessLoss means that a key skipped more numbers than the injected faults can explain.

@@ -57,12 +57,12 @@ func (h *History) Write(w io.Writer) error {
 			return err
 		}
 	}
-	for i := range h.Ledger {
-		if err := enc.Encode(&h.Ledger[i]); err != nil {
+	for i := range h.Gaps {
+		if err := enc.Encode(&h.Gaps[i]); err != nil {
 			return err
 		}
 	}
-	if err := enc.Encode(trailer{End: len(h.Ops) + len(h.Faults) + len(h.Ledger)}); err != nil {
+	if err := enc.Encode(trailer{End: len(h.Ops) + len(h.Faults) + len(h.Gaps)}); err != nil {
 		return err
 	}
 	return b.Flush()
@@ -151,7 +151,7 @@ func (r *reader) take(b []byte) string {
 			err = errors.New("a gap needs a key and 1 ≤ from ≤ to")
 		}
 		g.Key = r.intern(g.Key)
-		r.h.Ledger = append(r.h.Ledger, g)
+		r.h.Gaps = append(r.h.Gaps, g)
 	case bytes.HasPrefix(b, []byte(`{"end":`)):
 		var t trailer
 		if err = strict(b, &t); err == nil {

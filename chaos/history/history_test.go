@@ -20,12 +20,12 @@ func sample() *History {
 		Ops: []Op{
 			{Client: 0, Kind: Alloc, Key: "uid/42", N: 3, Call: 5, Return: 9, Outcome: OK, First: 1, Count: 3, Request: RequestID{1, 2, 15: 9}, WindowSince: 3},
 			{Client: 1, Kind: Alloc, Key: "conv/<a&b>", N: 1, Call: 6, Outcome: Unknown},
-			{Client: 1, Kind: Alloc, Key: "uid/42", N: 1, Call: 10, Return: 12, Outcome: OK, First: 101, Count: 1, HoleFrom: 4, HoleTo: 100, Replayed: true},
+			{Client: 1, Kind: Alloc, Key: "uid/42", N: 1, Call: 10, Return: 12, Outcome: OK, First: 101, Count: 1, GapFrom: 4, GapTo: 100, Replayed: true},
 			{Client: 2, Kind: Current, Key: "uid/42", Call: 13, Return: 14, Outcome: OK, Value: 101},
 			{Client: 2, Kind: Alloc, Key: "uid/42", N: 1, Call: 15, Return: 16, Outcome: Failed, Err: "busy"},
 		},
 		Faults: []Fault{{Name: "machine-loss", Node: "a1", Start: 8, End: 9, Losses: 1}},
-		Ledger: []Gap{{Key: "uid/42", From: 4, To: 100, Cause: "machine loss"}},
+		Gaps:   []Gap{{Key: "uid/42", From: 4, To: 100, Cause: "machine loss"}},
 	}
 }
 

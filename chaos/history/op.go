@@ -70,10 +70,10 @@ type Op struct {
 	Count uint32 `json:"count,omitempty"`
 	// Value is the result of a successful Current.
 	Value int64 `json:"value,omitempty"`
-	// HoleFrom and HoleTo are the inclusive ends of the gap that the reply declared. HoleTo is 0 if
+	// GapFrom and GapTo are the inclusive ends of the gap that the reply declared. GapTo is 0 if
 	// there was none.
-	HoleFrom int64 `json:"hole_from,omitempty"`
-	HoleTo   int64 `json:"hole_to,omitempty"`
+	GapFrom  int64 `json:"hole_from,omitempty"`
+	GapTo    int64 `json:"hole_to,omitempty"`
 	Replayed bool  `json:"replayed,omitempty"`
 	// WindowSince is the start time of the server's deduplication cache, in nanoseconds since the
 	// history began, or 0 if unknown. Log.Return takes it as Unix nanoseconds and converts it.
@@ -101,8 +101,8 @@ func (o Op) String() string {
 	default:
 		fmt.Fprintf(&b, " %s %s", o.Outcome, o.Err)
 	}
-	if o.HoleTo != 0 {
-		fmt.Fprintf(&b, " hole %d..%d", o.HoleFrom, o.HoleTo)
+	if o.GapTo != 0 {
+		fmt.Fprintf(&b, " gap %d..%d", o.GapFrom, o.GapTo)
 	}
 	if o.Replayed {
 		b.WriteString(" replayed")
@@ -124,8 +124,8 @@ type Fault struct {
 	Losses int `json:"losses,omitempty"`
 	// Keys lists the keys that may have lost numbers. Empty means any key.
 	Keys []string `json:"keys,omitempty"`
-	// Raised is the safety margin that was added to every counter when the stores were restored.
-	Raised int64 `json:"raised,omitempty"`
+	// Margin is the safety margin that was added to every counter when the stores were restored.
+	Margin int64 `json:"raised,omitempty"`
 	// Planned marks a planned operation, which must not make any call fail.
 	Planned bool `json:"planned,omitempty"`
 }
@@ -154,7 +154,7 @@ type History struct {
 	Exact  []string
 	Ops    []Op
 	Faults []Fault
-	Ledger []Gap
+	Gaps   []Gap
 	// Simulation is the part of the run that took place in the simulator, if any.
 	Simulation *Simulation
 }

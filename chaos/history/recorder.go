@@ -16,7 +16,7 @@ type Recorder struct {
 	mu     sync.Mutex
 	logs   []*Log
 	faults []Fault
-	ledger []Gap
+	gaps   []Gap
 }
 
 // NewRecorder returns a Recorder whose clock starts now.
@@ -73,11 +73,11 @@ func (r *Recorder) Add(f Fault) {
 	r.faults = append(r.faults, f)
 }
 
-// Ledger adds to the history the gaps that the cluster has recorded for a key.
-func (r *Recorder) Ledger(gaps ...Gap) {
+// Gaps adds to the history the gaps that the cluster has recorded for a key.
+func (r *Recorder) Gaps(gaps ...Gap) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.ledger = append(r.ledger, gaps...)
+	r.gaps = append(r.gaps, gaps...)
 }
 
 // History returns a copy of what has been recorded so far. Pending operations have the outcome
@@ -89,7 +89,7 @@ func (r *Recorder) History() *History {
 	h := &History{
 		Exact:  r.exact,
 		Faults: append([]Fault(nil), r.faults...),
-		Ledger: append([]Gap(nil), r.ledger...),
+		Gaps:   append([]Gap(nil), r.gaps...),
 	}
 	for i := range h.Faults {
 		if h.Faults[i].End == 0 {
@@ -136,7 +136,7 @@ func (l *Log) Return(id int, answer Op) {
 	o := &l.ops[id]
 	o.Return, o.Outcome, o.Err = at, answer.Outcome, answer.Err
 	o.First, o.Count, o.Value = answer.First, answer.Count, answer.Value
-	o.HoleFrom, o.HoleTo, o.Replayed = answer.HoleFrom, answer.HoleTo, answer.Replayed
+	o.GapFrom, o.GapTo, o.Replayed = answer.GapFrom, answer.GapTo, answer.Replayed
 	if answer.WindowSince != 0 {
 		o.WindowSince = max(1, answer.WindowSince-l.rec.start.UnixNano())
 	}

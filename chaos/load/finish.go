@@ -102,10 +102,10 @@ func finish(ctx context.Context, rec *history.Recorder, log *history.Log, key st
 	if err := until("read", func(ctx context.Context) bool { return read(ctx, log, target, []string{key}) }); err != nil {
 		return err
 	}
-	return until("read the ledger", func(ctx context.Context) bool {
+	return until("read the gap list", func(ctx context.Context) bool {
 		gaps, err := target.Gaps(ctx, key)
 		if err == nil {
-			rec.Ledger(gaps...)
+			rec.Gaps(gaps...)
 		}
 		return err == nil
 	})

@@ -88,7 +88,7 @@ func answer(r *client.Result, err error) history.Op {
 		o.WindowSince = r.WindowSince.UnixNano()
 	}
 	if r.Discontinuity != nil {
-		o.HoleFrom, o.HoleTo = r.Discontinuity.From, r.Discontinuity.To
+		o.GapFrom, o.GapTo = r.Discontinuity.From, r.Discontinuity.To
 	}
 	return o
 }

@@ -38,7 +38,7 @@ var defects = []defect{
 	},
 	{
 		name: "a Set is reopened with its counters as they are", want: "duplicate",
-		bugs:    Bugs{Store: state.Bugs{ForgetRaise: true}},
+		bugs:    Bugs{Store: state.Bugs{ForgetMargin: true}},
 		options: Options{Faults: Faults{"old-stores": 1}},
 	},
 }
@@ -118,7 +118,7 @@ var disasterTraps = []trap{
 		// A majority starts with empty disks while the only store with the data is down.
 		name: "found a Set anew beside the old one",
 		want: "duplicate",
-		bugs: Bugs{Store: state.Bugs{FoundAlone: true}},
+		bugs: Bugs{Store: state.Bugs{BootstrapAlone: true}},
 		tune: oneSection,
 		play: func(p *play) {
 			node, _ := p.mustAlloc(one, 5, 10*time.Second)

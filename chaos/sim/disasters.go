@@ -281,7 +281,7 @@ func (c *Cluster) reopen(set *simSet) {
 	// Recovery adds this margin to every counter. A margin of 0 could let numbers be issued twice.
 	margin := c.issuedBeyond(set) + 1
 	c.noteRestore(set)
-	end := c.recorder.Fault(history.Fault{Name: "reopen", Raised: int64(margin), Losses: 1})
+	end := c.recorder.Fault(history.Fault{Name: "reopen", Margin: int64(margin), Losses: 1})
 	defer end()
 	for range operatorTries {
 		done := false

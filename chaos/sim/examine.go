@@ -39,7 +39,7 @@ func (c *Cluster) examine() {
 	}
 	d := found[0].meta.Directory
 	if d == nil {
-		c.monitor.violation("nothing is founded")
+		c.monitor.violation("nothing is bootstrapped")
 		return
 	}
 	for i, r := range found {
@@ -62,8 +62,8 @@ func (c *Cluster) expectNoJumps(set *simSet, r *replica) {
 	if restored {
 		return
 	}
-	if r.meta.Raised > 0 {
-		c.monitor.violation("set %s has lost nothing, but has added a margin of %d", set.name, r.meta.Raised)
+	if r.meta.Margins > 0 {
+		c.monitor.violation("set %s has lost nothing, but has added a margin of %d", set.name, r.meta.Margins)
 	}
 	if r.meta.Untouched > 0 { // It has received keys from a restored Set, with their gaps.
 		return

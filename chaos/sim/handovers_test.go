@@ -196,7 +196,7 @@ var parcelTraps = []trap{
 		tune: shortIdle,
 		play: func(p *play) {
 			from, _ := p.mustAlloc(one, 5, 5*time.Second)
-			released, heal := p.dropFrom(handoverStep{is: replyTo(state.OpReturn)})
+			released, heal := p.dropFrom(handoverStep{is: replyTo(state.OpReleaseKey)})
 			p.must(released.seen(5*time.Second), "the key was not released")
 			p.drain(from, nil)
 			heal()

@@ -121,7 +121,7 @@ func (f *trackedAlloc) Leaves(reply *network.Message) {
 		a := history.Op{Outcome: history.OK, First: int64(rep.First[g.index]), Count: count(f.req, g.index)}
 		for _, d := range rep.Discontinuities {
 			if int(d.Index) == g.index {
-				a.HoleFrom, a.HoleTo = int64(d.From), int64(d.To)
+				a.GapFrom, a.GapTo = int64(d.From), int64(d.To)
 			}
 		}
 		if !g.repeatable {

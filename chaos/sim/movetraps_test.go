@@ -124,7 +124,7 @@ var moveTraps = []trap{
 		// Set.
 		name: "acquire what is another set's",
 		want: "duplicate", also: "two sets serve",
-		bugs: Bugs{Store: state.Bugs{ExtendOutsideRanges: true}},
+		bugs: Bugs{Store: state.Bugs{ReserveOutsideRanges: true}},
 		tune: twoSets,
 		play: func(p *play) {
 			node := p.mustAllocIn(home, one, 5, 5*time.Second)
@@ -189,7 +189,7 @@ var moveTraps = []trap{
 			p.mustAllocIn(home, one, 57, 5*time.Second)
 			back := newSignal()
 			p.net.Hook(func(m *network.Message) network.Verdict {
-				if b := batchOf(m); !m.Reply && (has(b, state.OpReturn) || has(b, state.OpVacate)) {
+				if b := batchOf(m); !m.Reply && (has(b, state.OpReleaseKey) || has(b, state.OpVacate)) {
 					return network.Verdict{Hold: back.c}
 				}
 				return network.Verdict{Exact: true}

@@ -121,10 +121,10 @@ func (o *owner) execute(seq terms.BatchSeq, op state.Op) (state.OpResult, bool) 
 	return out.Results[0], true
 }
 
-func (o *owner) extend(uid uint64, cur terms.Seq) {
+func (o *owner) reserve(uid uint64, cur terms.Seq) {
 	o.p.t.Helper()
 	o.seq++
-	res, ok := o.execute(o.seq, state.Op{Kind: state.OpExtend, Key: o.key(uid), Cur: cur, Step: 1000})
+	res, ok := o.execute(o.seq, state.Op{Kind: state.OpReserve, Key: o.key(uid), Cur: cur, Step: 1000})
 	o.p.must(ok && res.Bound > cur, "extend: %+v", res)
 }
 

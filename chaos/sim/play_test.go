@@ -56,7 +56,7 @@ func (p *play) alloc(node string, uid uint64, n uint32, patience time.Duration) 
 		first = int64(rep.First[0])
 		a = history.Op{Outcome: history.OK, First: first, Count: n}
 		for _, d := range rep.Discontinuities {
-			a.HoleFrom, a.HoleTo = int64(d.From), int64(d.To)
+			a.GapFrom, a.GapTo = int64(d.From), int64(d.To)
 		}
 	}
 	p.log.Return(id, a)

@@ -120,12 +120,12 @@ func (c *Cluster) recoverOnWith(id string, reconcile func(*state.Meta) *state.Me
 		}
 	}
 	c.noteRestore(c.setOf(id))
-	defer c.recorder.Fault(history.Fault{Name: "reopen", Raised: int64(margin), Losses: 1})()
+	defer c.recorder.Fault(history.Fault{Name: "reopen", Margin: int64(margin), Losses: 1})()
 	if c.owners != nil {
 		c.owners.rewound(c.setOf(id).name, 0)
 	}
 	plan := rebuild.Plan{
-		Backup: path, Meta: summary.Meta, Supersedes: summary.Meta.Genesis.Founding,
+		Backup: path, Meta: summary.Meta, Supersedes: summary.Meta.Genesis.BootstrapID,
 		Self:    state.StoreNode{ID: id, RaftAddr: raftAddr(id), RPCAddr: rpcAddr(id)},
 		Reopens: []rebuild.Reopen{{TimeMS: time.Now().UnixMilli(), Margin: margin}},
 	}

@@ -64,7 +64,7 @@ var setTraps = []trap{
 		// Session IDs restart at 1, so the new Set could mistake an old session for one of its own.
 		name: "take a Set's second life for its first",
 		want: "serves nobody",
-		bugs: Bugs{Store: state.Bugs{ReuseFounding: true}},
+		bugs: Bugs{Store: state.Bugs{ReuseBootstrapID: true}},
 		tune: twoSets,
 		play: func(p *play) {
 			p.migrateAll(away)
@@ -97,7 +97,7 @@ var setTraps = []trap{
 			node := p.mustAllocIn(away, one, 5, 5*time.Second)
 			p.warmManyKeys(node)
 			// The AllocSvr reserves a range for a key, but the stores' reply is lost.
-			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), state.OpExtend) })
+			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), state.OpReserve) })
 			p.background(func() { _, _ = p.alloc(node, two, 1, 100*time.Millisecond) })
 			p.must(lost.seen(time.Second), "the key was not acquired")
 			time.Sleep(300 * time.Millisecond)

@@ -75,12 +75,12 @@ func (c *Cluster) tryStore(id string) error {
 	if h.node != nil {
 		panic("store " + id + " is started twice")
 	}
-	founders := h.peers
+	initialMembers := h.peers
 	if h.standalone {
-		founders = []string{id}
+		initialMembers = []string{id}
 	}
 	var peers []state.StoreNode
-	for _, s := range founders {
+	for _, s := range initialMembers {
 		peers = append(peers, state.StoreNode{ID: s, RaftAddr: raftAddr(s), RPCAddr: rpcAddr(s), HTTPAddr: s + ":7180"})
 	}
 	p := c.net.Start(id)

@@ -85,25 +85,25 @@ var traps = []trap{
 		// An AllocSvr returns its unused numbers above 57 to the stores, and the network duplicates
 		// that request. The duplicate arrives after the AllocSvr has reserved a new range and
 		// issued 58 to 80.
-		name: "accept a delayed hand-back",
+		name: "accept a delayed release",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SkipBatchFence: true}},
 		tune: noAllocs,
 		play: func(p *play) {
 			again := newSignal()
 			p.net.Hook(func(m *network.Message) network.Verdict {
-				if !m.Reply && has(batchOf(m), state.OpReturn) {
+				if !m.Reply && has(batchOf(m), state.OpReleaseKey) {
 					return network.Verdict{Again: again.c}
 				}
 				return network.Verdict{Exact: true}
 			})
 			o := p.playOwner("a9", nil)
-			o.extend(one, 0)
+			o.reserve(one, 0)
 			o.issue(one, 1, 57)
 			o.seq++
-			_, ok := o.execute(o.seq, state.Op{Kind: state.OpReturn, Key: o.key(one), Cur: 57})
+			_, ok := o.execute(o.seq, state.Op{Kind: state.OpReleaseKey, Key: o.key(one), Cur: 57})
 			p.must(ok, "the return was refused")
-			o.extend(one, 57)
+			o.reserve(one, 57)
 			o.issue(one, 58, 23)
 			again.set()
 			time.Sleep(100 * time.Millisecond)
@@ -117,29 +117,29 @@ var traps = []trap{
 		// An AllocSvr issues 1 to 57, sends a request to release the rest of its range, and
 		// crashes. The stores get the request only after the restarted AllocSvr has issued more
 		// numbers.
-		name: "accept a dead incarnation's hand-back",
+		name: "accept a dead incarnation's release",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SkipIncarnationFence: true}},
 		tune: noAllocs,
 		play: func(p *play) {
 			release := newSignal()
 			p.net.Hook(func(m *network.Message) network.Verdict {
-				if !m.Reply && has(batchOf(m), state.OpReturn) {
+				if !m.Reply && has(batchOf(m), state.OpReleaseKey) {
 					return network.Verdict{Hold: release.c}
 				}
 				return network.Verdict{Exact: true}
 			})
 			o := p.playOwner("a9", nil)
-			o.extend(one, 0)
+			o.reserve(one, 0)
 			o.issue(one, 1, 57)
 			// The stores reject requests that look out of date, so give this one a high request
 			// number.
-			p.background(func() { o.execute(o.seq+5, state.Op{Kind: state.OpReturn, Key: o.key(one), Cur: 57}) })
+			p.background(func() { o.execute(o.seq+5, state.Op{Kind: state.OpReleaseKey, Key: o.key(one), Cur: 57}) })
 			time.Sleep(100 * time.Millisecond)
 			o.cancel()
 			next := p.playOwner("a9", o)
 			p.must(next.session == o.session && next.inc == o.inc+1, "not resumed")
-			next.extend(one, 57)
+			next.reserve(one, 57)
 			next.issue(one, 58, 23)
 			release.set()
 			time.Sleep(100 * time.Millisecond)
@@ -186,7 +186,7 @@ var traps = []trap{
 		play: func(p *play) {
 			node, _ := p.mustAlloc(one, 5, 5*time.Second)
 			time.Sleep(3 * time.Second) // The key is evicted.
-			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), state.OpExtend) })
+			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), state.OpReserve) })
 			p.background(func() { _, _ = p.alloc(node, two, 1, 200*time.Millisecond) })
 			p.must(lost.seen(time.Second), "the key was not acquired")
 			time.Sleep(300 * time.Millisecond)
@@ -276,9 +276,9 @@ var traps = []trap{
 	},
 	{
 		// The owner keeps issuing numbers after it has sent its final counters to the stores.
-		name: "hand back before closing",
+		name: "release before closing",
 		want: "duplicate",
-		bugs: Bugs{Alloc: allocsvr.Bugs{HandBackBeforeClose: true}},
+		bugs: Bugs{Alloc: allocsvr.Bugs{ReleaseBeforeClose: true}},
 		tune: oneSection,
 		play: func(p *play) {
 			node, _ := p.mustAlloc(one, 5, 5*time.Second)
@@ -326,7 +326,7 @@ var traps = []trap{
 				return network.Verdict{Exact: true}
 			})
 			p.background(func() { p.drain(node, nil) })
-			p.must(held.seen(5*time.Second), "nothing was handed back")
+			p.must(held.seen(5*time.Second), "nothing was released")
 			mu.Lock()
 			keep := &seqpb.Directive{Version: revoking.Version, Section: revoking.Section, Epoch: revoking.Epoch}
 			mu.Unlock()
@@ -341,7 +341,7 @@ var traps = []trap{
 		// An AllocSvr crashes after the request with a section's parcel was lost. With the safeguard
 		// disabled, it has already dropped the keys, so the next process hands over an empty parcel.
 		// The next owner then starts from an outdated counter.
-		name: "forget a key before its hand-back is acknowledged",
+		name: "forget a key before its release is acknowledged",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ForgetBeforeAck: true}},
 		tune: oneSection,
@@ -349,7 +349,7 @@ var traps = []trap{
 			node, _ := p.mustAlloc(one, 5, 5*time.Second)
 			lost := p.loseFirst(requestWith(state.OpPack))
 			p.background(func() { p.drain(node, nil) })
-			p.must(lost.seen(5*time.Second), "nothing was handed back")
+			p.must(lost.seen(5*time.Second), "nothing was released")
 			p.crashAlloc(node, false)
 			p.startAlloc(node)
 			p.mustAllocAt(p.other(node), one, 5, 10*time.Second)
@@ -360,37 +360,37 @@ var traps = []trap{
 		// makes it issue their numbers without reserving a range in the stores.
 		name: "issue numbers of a key that a lost owner had",
 		want: "duplicate",
-		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutRaise: true}},
+		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutReserving: true}},
 		tune: oneSection,
 		play: loseWarmOwner,
 	},
 	{
 		// A machine is lost, and the next owner of its key loads the key before any call arrives.
 		// With the safeguard disabled, the first reply does not report the resulting gap.
-		name: "leave out the hole of a key that is raised ahead",
-		want: "undeclared hole",
-		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutHole: true}},
+		name: "leave out the gap of a key that is reserved ahead",
+		want: "undeclared gap",
+		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutGap: true}},
 		tune: oneSection,
 		play: loseWarmOwner,
 	},
 	{
 		// An AllocSvr evicts an idle key and returns its unused numbers to the stores. A duplicate
 		// of that request arrives after the key is in use again.
-		name: "accept a delayed hand-back of an idle key",
+		name: "accept a delayed release of an idle key",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SkipBatchFence: true}},
 		tune: shortIdle,
 		play: func(p *play) {
 			again, returned := newSignal(), newSignal()
 			p.net.Hook(func(m *network.Message) network.Verdict {
-				if !m.Reply && has(batchOf(m), state.OpReturn) {
+				if !m.Reply && has(batchOf(m), state.OpReleaseKey) {
 					returned.set()
 					return network.Verdict{Again: again.c}
 				}
 				return network.Verdict{Exact: true}
 			})
 			node, _ := p.mustAlloc(one, 57, 5*time.Second)
-			p.must(returned.seen(5*time.Second), "the key was not handed back")
+			p.must(returned.seen(5*time.Second), "the key was not released")
 			p.mustAllocAt(node, one, 23, time.Second)
 			again.set()
 			time.Sleep(100 * time.Millisecond)
@@ -403,14 +403,14 @@ var traps = []trap{
 		// An AllocSvr evicts an idle key, but the request that saves the key's counter in the
 		// stores is lost. With the safeguard disabled, the AllocSvr forgets the key anyway, and
 		// later treats it as never used.
-		name: "forget an idle key before its hand-back is acknowledged",
+		name: "forget an idle key before its release is acknowledged",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ForgetBeforeAck: true}},
 		tune: shortIdle,
 		play: func(p *play) {
 			node, _ := p.mustAlloc(one, 57, 5*time.Second)
-			lost := p.loseFirst(func(m *network.Message) bool { return !m.Reply && has(batchOf(m), state.OpReturn) })
-			p.must(lost.seen(5*time.Second), "the key was not handed back")
+			lost := p.loseFirst(func(m *network.Message) bool { return !m.Reply && has(batchOf(m), state.OpReleaseKey) })
+			p.must(lost.seen(5*time.Second), "the key was not released")
 			p.mustAllocAt(node, one, 5, 10*time.Second)
 		},
 	},
@@ -419,7 +419,7 @@ var traps = []trap{
 		// The SDK retries, and so allocates twice.
 		name: "tell a lost answer as not sent",
 		want: "told that nothing was allocated",
-		also: "undeclared hole",
+		also: "undeclared gap",
 		bugs: Bugs{LostIsNotSent: true},
 		play: func(p *play) {
 			c, err := p.dial("c2", p.opt.Seed)

@@ -150,7 +150,7 @@ func (c *Cluster) Skip(key client.Key, numbers uint64) {
 	_ = c.fake.SectionOf(key.Space(), key.Text()) // validates the key
 	c.fake.Change(func() {
 		last := c.fake.Counters[key.String()]
-		c.fake.Holes[key.String()] = &seqpb.Gap{From: last + 1, To: last + numbers, Cause: "declared by the test"}
+		c.fake.NextGap[key.String()] = &seqpb.Gap{From: last + 1, To: last + numbers, Cause: "declared by the test"}
 	})
 }
 

@@ -82,11 +82,11 @@ func TestAdvanceImportAndRestoreNeverDecreaseCounters(t *testing.T) {
 		}
 		var next answers.Allocated
 		_, out, _ := ctl(server, "alloc", "42", "--output", "json")
-		if err := json.Unmarshal([]byte(out), &next); err != nil || next.First <= 5300 || next.Hole == nil {
+		if err := json.Unmarshal([]byte(out), &next); err != nil || next.First <= 5300 || next.Skipped == nil {
 			t.Errorf("after the restore: %s %v", out, err)
 		}
 		_, out, _ = ctl(server, "--space", "member", "alloc", snowflake, "--output", "json")
-		if err := json.Unmarshal([]byte(out), &next); err != nil || next.First <= 71 || next.Hole == nil {
+		if err := json.Unmarshal([]byte(out), &next); err != nil || next.First <= 71 || next.Skipped == nil {
 			t.Errorf("after the restore, of a large uid: %s %v", out, err)
 		}
 

@@ -37,7 +37,7 @@ func TestVerifyChecksEachClusterOfAFolder(t *testing.T) {
 
 func TestVerifyTakesAFolderWithoutTheFirstSetAndSaysSo(t *testing.T) {
 	first, second := backuptest.New("prod", "a"), backuptest.New("prod", "a")
-	second.Genesis.Set, second.Genesis.Founding, second.Genesis.Directory, second.Directory = "s2", "a-s2", false, nil
+	second.Genesis.Set, second.Genesis.BootstrapID, second.Genesis.Directory, second.Directory = "s2", "a-s2", false, nil
 	d, moved := first.Directory, sets.Whole(first.Spaces()[0])
 	testenv.Must(t, d.CreateSet("s2", []string{noServer}))
 	var err error

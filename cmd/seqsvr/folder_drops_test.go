@@ -86,7 +86,7 @@ func (l *life) clone() *life {
 func (h *dropHistory) recovered(from *life) *life {
 	l := from.clone()
 	for _, s := range l.sets {
-		s.Genesis.Founding = status.Successor(s.Genesis.Founding, h.now)
+		s.Genesis.BootstrapID = status.Successor(s.Genesis.BootstrapID, h.now)
 		s.SkipDirectoryVersions()
 	}
 	l.sets[1].Users = l.sets[0].Users

@@ -188,7 +188,7 @@ func (h *history) newLife(name string) *life {
 	h.lives++
 	l := &life{name: name, id: fmt.Sprint("life", h.lives), node: "n1", mark: 1e12 + terms.Seq(h.lives)}
 	first, second := backuptest.New(name, l.id), backuptest.New(name, l.id)
-	second.Genesis.Set, second.Genesis.Founding, second.Genesis.Directory, second.Directory = "s2", l.id+"-s2", false, nil
+	second.Genesis.Set, second.Genesis.BootstrapID, second.Genesis.Directory, second.Directory = "s2", l.id+"-s2", false, nil
 	testenv.Must(h, first.Directory.CreateSet("s2", []string{testenv.FreeAddr(h)}))
 	testenv.Must(h, first.Directory.ConfigureSpace("uid", first.Spaces(), func(s *terms.Space) { s.MaxJump = l.mark }))
 	if h.random.IntN(3) > 0 {
@@ -222,7 +222,7 @@ func (h *history) addSetAgain(l *life) {
 	}
 	d, second := l.sets[0].Directory, l.sets[1]
 	testenv.Must(h, errors.Join(d.RetireSet("s2"), d.CreateSet("s2", []string{testenv.FreeAddr(h)})))
-	second.Genesis.Founding, second.Applied = second.Genesis.Founding+"-again", 2
+	second.Genesis.BootstrapID, second.Applied = second.Genesis.BootstrapID+"-again", 2
 	l.publish()
 }
 

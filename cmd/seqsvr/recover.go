@@ -281,8 +281,8 @@ func (r *recovery) newestBootstrapID(all []*copies.Copy) string {
 			newest = id
 		}
 	}
-	if id, _, _ := disk.LoadIdentity(r.Store.Data); status.Supersedes(id.Founding, newest) {
-		return id.Founding
+	if id, _, _ := disk.LoadIdentity(r.Store.Data); status.Supersedes(id.BootstrapID, newest) {
+		return id.BootstrapID
 	}
 	return newest
 }

@@ -72,7 +72,7 @@ func (m *machine) must(err error) {
 func (m *machine) bootstrap() {
 	m.written++
 	id := fmt.Sprint("bootstrap", m.written)
-	g := state.Genesis{Cluster: "c", ClusterID: id, Set: "s1", Founding: id, Sections: 4, Spaces: terms.DefaultSpaces()}
+	g := state.Genesis{Cluster: "c", ClusterID: id, Set: "s1", BootstrapID: id, Sections: 4, Spaces: terms.DefaultSpaces()}
 	m.apply(g.OwningAll(), state.SetVersion{Version: state.MaxVersion})
 }
 
@@ -106,7 +106,7 @@ func (m *machine) run(use func(*state.State, *disk.Store)) {
 	st.Applied++
 	d.State.Commit(st.Applied, &st.Meta)
 	m.must(d.State.Flush(context.Background(), st.Applied, &st.Meta))
-	m.must(d.SaveIdentity(func(id *disk.Identity) { id.ClusterID, id.Founding = st.Genesis.ClusterID, st.Genesis.Founding }))
+	m.must(d.SaveIdentity(func(id *disk.Identity) { id.ClusterID, id.BootstrapID = st.Genesis.ClusterID, st.Genesis.BootstrapID }))
 	var now counters
 	for uid := range now {
 		key := uidKey(st, uid)
@@ -124,14 +124,14 @@ func (m *machine) advance(uid int, by, reserved terms.Seq) {
 	from := m.holds[m.data][uid]
 	m.run(func(st *state.State, _ *disk.Store) {
 		key := uidKey(st, uid)
-		rec := state.Record{Floor: from + by, Bound: from + by + reserved, Raised: st.Raised}
+		rec := state.Record{Floor: from + by, Bound: from + by + reserved, Margins: st.Margins}
 		if reserved > 0 {
 			section := &st.Sections[key.Section(st.Genesis.Sections)]
 			section.Epoch++
 			rec.Epoch = section.Epoch
 		}
 		gaps := st.Gaps(key)
-		rec.HoleAtFloor = len(gaps) > 0 && gaps[len(gaps)-1].To == rec.Floor
+		rec.GapAtFloor = len(gaps) > 0 && gaps[len(gaps)-1].To == rec.Floor
 		st.Keys.Put(key, rec)
 		st.Keys.PutGaps(key, gaps)
 	})
@@ -342,7 +342,7 @@ func TestRecoveryKeepsTheSpacesThatAnEarlierOneLost(t *testing.T) {
 		m.run(func(st *state.State, _ *disk.Store) {
 			key, err := st.Spaces()[2].NameKey("room")
 			m.must(err)
-			st.Keys.Put(key, state.Record{Floor: 5, Bound: 5, Raised: st.Raised})
+			st.Keys.Put(key, state.Record{Floor: 5, Bound: 5, Margins: st.Margins})
 		})
 	}
 	recoverOld := func(old string) {

@@ -25,9 +25,9 @@ var operations = map[string]struct {
 	"parse_id":     {Rule{Read, Any}, []string{"rpc Ids/Parse", "http GET /v1/ids/{kind}/{id}"}},
 }
 
-// RaiseRule is an additional permission that a caller needs to advance a counter. It is not needed
+// AdvanceRule is an additional permission that a caller needs to advance a counter. It is not needed
 // to set the initial value of an unused key.
-var RaiseRule = Rule{Operate, Keys}
+var AdvanceRule = Rule{Operate, Keys}
 
 func withOperations(rules map[string]Rule) map[string]Rule {
 	for _, op := range operations {

@@ -70,7 +70,7 @@ func (r *Request) checkSize(keys int) error {
 func (r *Request) authorize(items []Item) error {
 	login := r.caller.Login
 	if r.op == Advance && slices.ContainsFunc(items, func(it Item) bool { return !it.IfNone || it.Force }) {
-		if err := login.May(access.RaiseRule); err != nil {
+		if err := login.May(access.AdvanceRule); err != nil {
 			return err
 		}
 	}

@@ -68,8 +68,8 @@ func (it *Item) Pending() bool { return !it.done }
 // Finish marks the item as answered, or as failed if err is not nil.
 func (it *Item) Finish(err error) { it.done, it.Err = true, err }
 
-// Raised reports whether Advance changed the counter.
-func (it *Item) Raised() bool { return it.Value > it.Before }
+// Advanced reports whether Advance changed the counter.
+func (it *Item) Advanced() bool { return it.Value > it.Before }
 
 // Exists reports whether Current found the key.
 func (it *Item) Exists() bool { return it.Presence.Exists(it.Value) }

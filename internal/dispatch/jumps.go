@@ -34,7 +34,7 @@ func (r *Request) runAdvance() {
 	r.runStage(Advance)
 	job := r.Origin.Job.Kind != ""
 	r.audit(false, func(it *Item) bool {
-		return it.Err == nil && it.Raised() && (job || it.Value-it.Before >= jumps.Large || it.exceedsLimit(it.Before))
+		return it.Err == nil && it.Advanced() && (job || it.Value-it.Before >= jumps.Large || it.exceedsLimit(it.Before))
 	})
 }
 

@@ -174,7 +174,7 @@ func (s *Seq) Advance(ctx context.Context, q *seqpb.AdvanceRequest) (*seqpb.Adva
 			}
 			rep.Current[i], rep.Before[i] = uint64(it.Value), uint64(it.Before)
 			it.Presence.Record(&rep.Presence, i, len(r.Items))
-			if it.Raised() {
+			if it.Advanced() {
 				rep.Raised = append(rep.Raised, uint32(i))
 			}
 		}

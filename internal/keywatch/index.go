@@ -82,7 +82,7 @@ type shard struct {
 // An entry is a key that has watchers.
 type entry struct {
 	key terms.Key
-	// value is the highest number that Raise has reported.
+	// value is the highest number that Reached has reported.
 	value terms.Seq
 	// idle lists the watchers that have seen value and invalidations. A change moves them to their
 	// subscriptions, so further changes cost nothing until a subscription has caught up.
@@ -137,8 +137,8 @@ func (x *Index) countWatcher(space terms.SpaceID, delta int) {
 
 func (x *Index) shardOf(k terms.Key) *shard { return &x.shards[k.Section(uint32(len(x.shards)))] }
 
-// Raise reports that a key's counter has reached a value. Call it after a read would return that value.
-func (x *Index) Raise(k terms.Key, value terms.Seq) {
+// Reached reports that a key's counter has reached a value. Call it after a read would return that value.
+func (x *Index) Reached(k terms.Key, value terms.Seq) {
 	sh := x.shardOf(k)
 	if sh.size.Load() == 0 {
 		return

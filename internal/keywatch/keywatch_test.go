@@ -22,7 +22,7 @@ func TestChangeReachesEveryWatcherOfItsKeyAtOnce(t *testing.T) {
 		r.set(key(2), 5)
 		a.want(2, 5)
 		b.want(0, 5)
-		r.Raise(key(2), 4) // Allocations may report out of order.
+		r.Reached(key(2), 4) // Allocations may report out of order.
 		time.Sleep(time.Hour)
 		if a.want(2, 5); a.sent != 4 || b.sent != 3 || r.keysRead() != 5 {
 			t.Errorf("%d and %d values were sent, and %d keys were read", a.sent, b.sent, r.keysRead())
@@ -38,7 +38,7 @@ func TestLateReportOfAnEarlierAllocationHidesNoChange(t *testing.T) {
 		r.set(key(0), 1)
 		c.want(0, 1)
 		r.set(key(0), 7)
-		r.Raise(key(0), 6)
+		r.Reached(key(0), 6)
 		release()
 		time.Sleep(time.Second)
 		c.want(0, 7)
@@ -63,7 +63,7 @@ func TestFirstValueComesFromARead(t *testing.T) {
 		r.values[key(0)], r.down = 7, true
 		c := r.subscribe(keys(0, 1), nil)
 		c.want(0, -1)
-		r.Raise(key(0), 6)
+		r.Reached(key(0), 6)
 		time.Sleep(time.Second)
 		c.want(0, -1)
 		r.locked(func() { r.down = false })

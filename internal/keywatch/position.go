@@ -17,30 +17,30 @@ import (
 // progress is how far the index has followed the change feed.
 type progress struct {
 	// The changes up to raised have been passed to Raise, and none after raising has. 0 means no feed.
-	raising, raised atomic.Uint64
-	histories       atomic.Pointer[map[terms.SpaceID]uint64]
+	reporting, reported atomic.Uint64
+	histories           atomic.Pointer[map[terms.SpaceID]uint64]
 }
 
 // Advance runs report, which must call Raise or Invalidate for every change up to a position of the feed.
 func (x *Index) Advance(position uint64, report func() error) error {
-	x.progress.raising.Store(position)
+	x.progress.reporting.Store(position)
 	if err := report(); err != nil {
 		return err
 	}
-	x.progress.raised.Store(position)
+	x.progress.reported.Store(position)
 	return nil
 }
 
 // FeedStopped records that the index no longer follows the feed.
-func (x *Index) FeedStopped() { x.progress.raised.Store(0) }
+func (x *Index) FeedStopped() { x.progress.reported.Store(0) }
 
 // SetHistories publishes results of Feed.History. The keys that their changes affect must have been invalidated.
 func (x *Index) SetHistories(of map[terms.SpaceID]uint64) { x.progress.histories.Store(&of) }
 
 // nextPosition returns what the subscription will have reached once it has collected its changes, or nil.
 func (s *subscription) nextPosition() *seqpb.WatchPosition {
-	histories, raised := s.x.progress.histories.Load(), s.x.progress.raised.Load()
-	if s.to.Resumable == nil || histories == nil || raised == 0 {
+	histories, reported := s.x.progress.histories.Load(), s.x.progress.reported.Load()
+	if s.to.Resumable == nil || histories == nil || reported == 0 {
 		return nil
 	}
 	if r := s.replay; r != nil {
@@ -48,10 +48,10 @@ func (s *subscription) nextPosition() *seqpb.WatchPosition {
 		if r.lost || !s.to.Resumable.WholeSpace {
 			return nil
 		}
-		return &seqpb.WatchPosition{History: s.to.Resumable.From.History, Index: min(raised, r.position)}
+		return &seqpb.WatchPosition{History: s.to.Resumable.From.History, Index: min(reported, r.position)}
 	}
 	if history := (*histories)[s.to.Resumable.Space]; history != 0 {
-		return &seqpb.WatchPosition{History: history, Index: raised}
+		return &seqpb.WatchPosition{History: history, Index: reported}
 	}
 	return nil
 }

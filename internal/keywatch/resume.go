@@ -108,14 +108,14 @@ func (s *subscription) historyHolds() bool {
 
 // awaitsFeed reports whether further keys should wait, because the start of the index's feed would invalidate them.
 func (s *subscription) awaitsFeed() bool {
-	return s.replay != nil && !s.replay.lost && len(s.watchers) > 0 && s.x.progress.raised.Load() == 0
+	return s.replay != nil && !s.replay.lost && len(s.watchers) > 0 && s.x.progress.reported.Load() == 0
 }
 
 // resume takes a key that has just joined, and of which the subscriber has a value.
 func (s *subscription) resume(w *watcher) {
 	r, key := s.replay, w.entry.key
 	w.told = true
-	// The entry's value counts too, because Raise wakes nobody for a value that the entry has.
+	// The entry's value counts too, because Reached wakes nobody for a value that the entry has.
 	if value := max(w.value, r.missed[key]); value > 0 {
 		s.putValue(w, value)
 	}
@@ -141,7 +141,7 @@ func (s *subscription) replayChange(key terms.Key, value terms.Seq) {
 		s.flushIfFull()
 	case !s.replay.lost:
 		s.replay.missed[key] = value
-		s.x.Raise(key, value) // The key may have joined already.
+		s.x.Reached(key, value) // The key may have joined already.
 	}
 }
 

@@ -104,7 +104,7 @@ func (r *rig) keysRead() (n int) {
 
 func (r *rig) set(k terms.Key, v terms.Seq) {
 	r.locked(func() { r.values[k] = v })
-	r.Raise(k, v)
+	r.Reached(k, v)
 }
 
 func key(i int) terms.Key { return terms.Key{Space: 1, Hi: uint64(i)} }

@@ -269,7 +269,7 @@ func (s *subscription) apply(edit Edit) error {
 		}
 	}
 	if r := s.replay; r != nil && edit.ResumeDone {
-		r.allJoined, r.joinedAt = true, s.x.progress.raising.Load()
+		r.allJoined, r.joinedAt = true, s.x.progress.reporting.Load()
 	}
 	return nil
 }

@@ -70,7 +70,7 @@ func (p *Plan) Build(dir string) (err error) {
 		return err
 	}
 	return d.SaveIdentity(func(id *disk.Identity) {
-		id.ClusterID, id.Founding, id.Joined = g.ClusterID, st.Genesis.Founding, true
+		id.ClusterID, id.BootstrapID, id.Joined = g.ClusterID, st.Genesis.BootstrapID, true
 	})
 }
 
@@ -115,7 +115,7 @@ func (p *Plan) advance(st *state.State) error {
 			d.LastMove += movesSkipped
 		}
 	}
-	st.Genesis.Founding = status.Successor(p.Supersedes, time.Now())
+	st.Genesis.BootstrapID = status.Successor(p.Supersedes, time.Now())
 	st.Stores, st.Lost = map[string]state.StoreNode{p.Self.ID: p.Self}, nil
 	clear(st.Draining)
 	// Only the directory Set keeps the audit log. The leader of any other Set reports the event there.

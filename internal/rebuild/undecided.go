@@ -57,7 +57,7 @@ func undecidedChunks(survivors []*state.Meta, p sets.Published) (unserved, maybe
 // record proves nothing, because the target may have lost it with its data. Neither does the record of a Set that
 // is closed or has ever been restored, because its data may be a copy from before the activation.
 func neverActivated(target *state.Meta, out *state.Outgoing) bool {
-	if target.Closed != "" || target.Raised > 0 {
+	if target.Closed != "" || target.Margins > 0 {
 		return false
 	}
 	in := target.In[out.Move]

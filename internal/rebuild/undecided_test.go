@@ -22,7 +22,7 @@ func TestASealedChunkReturnsOnlyIfItsTargetProvesThatItNeverServedIt(t *testing.
 		"its record is older":       {func(_, m *state.Meta) { m.In[2].Part-- }, false},
 		"its record has other keys": {func(_, m *state.Meta) { m.In[2].Range.Last-- }, false},
 		"the target is closed":      {func(_, m *state.Meta) { m.Closed = "stale" }, false},
-		"the target was restored":   {func(_, m *state.Meta) { m.Raised = 1 }, false},
+		"the target was restored":   {func(_, m *state.Meta) { m.Margins = 1 }, false},
 		"the target is lost":        {func(m, _ *state.Meta) { m.Out[2].To = "s1" }, false},
 	} {
 		source, target := metaOf(t, "s2", 5, "s2"), metaOf(t, "s3", 5, "s2")

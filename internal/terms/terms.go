@@ -158,7 +158,7 @@ type Space struct {
 	Exact bool `since:"4"`
 	// SwitchedMS is when Exact was last changed, in Unix ms; 0 for never. It only grows.
 	SwitchedMS int64 `since:"4"`
-	// MaxJump is the most by which one operation may raise a counter, or 0 for no limit.
+	// MaxJump is the most by which one operation may advance a counter, or 0 for no limit.
 	MaxJump Seq `since:"6"`
 	// Workers are the Snowflake workers that generators may claim from this space.
 	Workers Workers `since:"6"`

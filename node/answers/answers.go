@@ -17,15 +17,15 @@ type Allocated struct {
 	Prev          int64  `json:"prev"`
 	Discontinuity bool   `json:"discontinuity"`
 	Replayed      bool   `json:"replayed"`
-	// Hole is the gap directly before the first allocated number. It is set
+	// Skipped is the gap directly before the first allocated number. It is set
 	// only if Discontinuity is true.
-	Hole *Hole `json:"hole,omitempty"`
+	Skipped *Skipped `json:"hole,omitempty"`
 	// WindowSince is a timestamp. Retries are detected only for requests first sent after it.
 	WindowSince string `json:"window_since,omitempty"`
 }
 
-// Hole is a gap: a range whose numbers may or may not have been issued. Both bounds are inclusive.
-type Hole struct {
+// Skipped is a gap: a range whose numbers may or may not have been issued. Both bounds are inclusive.
+type Skipped struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
 }
@@ -34,7 +34,7 @@ type Hole struct {
 func AllocatedOf(r *client.Result) *Allocated {
 	a := &Allocated{Key: r.Key.Text(), First: r.First, Count: r.Count, Prev: r.Prev, Replayed: r.Replayed}
 	if h := r.Discontinuity; h != nil {
-		a.Discontinuity, a.Hole = true, &Hole{h.From, h.To}
+		a.Discontinuity, a.Skipped = true, &Skipped{h.From, h.To}
 	}
 	if !r.WindowSince.IsZero() {
 		a.WindowSince = r.WindowSince.UTC().Format(time.RFC3339Nano)
@@ -57,9 +57,9 @@ type Difference struct {
 	Last    int64  `json:"last"`
 	Current int64  `json:"current"`
 	Missing int64  `json:"missing"`
-	// InHoles counts the missing numbers that the cluster recorded as gaps, which may contain
+	// InGaps counts the missing numbers that the cluster recorded as gaps, which may contain
 	// issued numbers. It is -1 if the stores could not be queried. Only with 0 is Missing exact.
-	InHoles int64 `json:"in_holes"`
+	InGaps int64 `json:"in_holes"`
 	// Ahead is how far the consumer's last number is above the key's current value, or 0.
 	Ahead int64 `json:"ahead,omitempty"`
 	// Unused is true if the key's counter is above 0 only because a backup was restored. A restore

@@ -110,21 +110,21 @@ type Alloc struct {
 // Steps gives the smallest and largest range that a node reserves in a space. Min equals Max if the
 // size is fixed.
 type Steps struct {
-	Space    string  `json:"space"`
-	Policy   string  `json:"policy"`
-	Min      uint64  `json:"min"`
-	Max      uint64  `json:"max"`
-	TargetMS uint64  `json:"target_ms,omitempty"`
-	Raises   uint64  `json:"raises"`
-	MeanStep float64 `json:"mean_step"`
-	Numbers  uint64  `json:"-"`
-	Resident bool    `json:"resident,omitempty"`
+	Space        string  `json:"space"`
+	Policy       string  `json:"policy"`
+	Min          uint64  `json:"min"`
+	Max          uint64  `json:"max"`
+	TargetMS     uint64  `json:"target_ms,omitempty"`
+	Reservations uint64  `json:"raises"`
+	MeanStep     float64 `json:"mean_step"`
+	Numbers      uint64  `json:"-"`
+	Resident     bool    `json:"resident,omitempty"`
 }
 
 func stepsOf(pbs []*seqpb.SpaceSteps) []Steps {
 	all := []Steps{}
 	for _, s := range pbs {
-		j := Steps{Space: s.Space, Policy: "fixed", Min: s.Min, Max: s.Max, TargetMS: s.TargetMs, Raises: s.Raises, Numbers: s.Numbers, Resident: s.Resident}
+		j := Steps{Space: s.Space, Policy: "fixed", Min: s.Min, Max: s.Max, TargetMS: s.TargetMs, Reservations: s.Raises, Numbers: s.Numbers, Resident: s.Resident}
 		if s.Adaptive {
 			j.Policy = "adaptive"
 		}

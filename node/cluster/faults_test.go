@@ -71,7 +71,7 @@ func TestProcessKillSkipsNoNumbersButMachineLossReportsGap(t *testing.T) {
 	r, err := cl.Alloc(within(t, time.Minute), client.UID(7), client.WithRequestID([16]byte{1}))
 	must(t, err)
 	if d := r.Discontinuity; d == nil || d.From > 7 || d.To != r.First-1 || r.First < 7 {
-		t.Errorf("got %+v after the machine was lost, want a declared hole", r)
+		t.Errorf("got %+v after the machine was lost, want a declared gap", r)
 	}
 	if now := ownerOf(); now == lost {
 		t.Errorf("%s serves the key without power", now)

@@ -121,7 +121,7 @@ func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 	}
 	for i, d := range behind {
 		if skipped := max(0, 50-int64(i+1)); d.InHoles != skipped || d.Missing != skipped+int64(i+1) {
-			t.Errorf("%+v, want %d of the missing in holes", d, skipped)
+			t.Errorf("%+v, want %d of the missing in gaps", d, skipped)
 		}
 	}
 	read, err := conn.Current(ctx, &seqpb.CurrentRequest{Uids: q.Uids})

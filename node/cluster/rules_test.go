@@ -214,7 +214,7 @@ func (l login) tryCommands(t *testing.T, addr string) {
 		}
 		rule := access.RuleOf(access.Redis, name)
 		if access.OperationOf(access.Redis, name) == "advance" && !strings.HasSuffix(name, "NX") {
-			rule = access.RaiseRule
+			rule = access.AdvanceRule
 		}
 		var reply string
 		for args := range 4 {

@@ -34,10 +34,10 @@ type advanceRequest struct {
 }
 
 type advanced struct {
-	Key     string `json:"key"`
-	Before  int64  `json:"before"`
-	Current int64  `json:"current"`
-	Raised  bool   `json:"raised"`
+	Key      string `json:"key"`
+	Before   int64  `json:"before"`
+	Current  int64  `json:"current"`
+	Advanced bool   `json:"raised"`
 }
 
 func (a *API) alloc(x *exchange) (any, error) {
@@ -86,7 +86,7 @@ func parseCount(field string, text json.Number) (uint32, error) {
 func allocated(key string, it *dispatch.Item) any {
 	a := &answers.Allocated{Key: key, First: int64(it.Before + 1), Count: int64(it.N), Prev: int64(it.Before), Replayed: it.Replayed}
 	for _, g := range it.Gaps {
-		a.Discontinuity, a.Hole = true, &answers.Hole{From: int64(g.From), To: int64(g.To)}
+		a.Discontinuity, a.Skipped = true, &answers.Skipped{From: int64(g.From), To: int64(g.To)}
 	}
 	if it.WindowSinceMs != 0 {
 		a.WindowSince = time.UnixMilli(int64(it.WindowSinceMs)).UTC().Format(time.RFC3339Nano)
@@ -111,7 +111,7 @@ func (a *API) advance(x *exchange) (any, error) {
 		return nil, err
 	}
 	return x.run(func(key string, it *dispatch.Item) any {
-		return advanced{key, int64(it.Before), int64(it.Value), it.Raised()}
+		return advanced{key, int64(it.Before), int64(it.Value), it.Advanced()}
 	})
 }
 
@@ -185,7 +185,7 @@ func (a *API) diff(x *exchange) (any, error) {
 	return x.results(func(i, item int) any {
 		d := found[item]
 		return answers.Difference{
-			Key: x.keys[i], Last: last[i], Current: int64(d.Current), Missing: int64(d.Missing), InHoles: d.InHoles, Ahead: int64(d.Ahead), Unused: d.Unused,
+			Key: x.keys[i], Last: last[i], Current: int64(d.Current), Missing: int64(d.Missing), InGaps: d.InHoles, Ahead: int64(d.Ahead), Unused: d.Unused,
 		}
 	})
 }

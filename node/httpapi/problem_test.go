@@ -54,7 +54,7 @@ func TestAllocResponseReportsUncertainOutcomeAndSkippedNumbers(t *testing.T) {
 		cluster.Heal(client.UID(42))
 		cluster.Skip(client.UID(7), 100)
 		if _, a := post(`{"key":"7"}`); a["discontinuity"] != true || dig(a, "hole")["to"] != 100.0 {
-			t.Errorf("a number after a hole: %v", a)
+			t.Errorf("a number after a gap: %v", a)
 		}
 	})
 }

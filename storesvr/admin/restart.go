@@ -69,13 +69,13 @@ func (a *allocs) Restart(ctx context.Context, q *seqpb.RestartRequest) (rep *seq
 }
 
 // awaitSuccessor waits until the restarted AllocSvr's new process is serving.
-func (w *drainWatch) awaitSuccessor(ctx, leading context.Context, before lease.Session, handsBack bool, rep *seqpb.RestartReply) error {
+func (w *drainWatch) awaitSuccessor(ctx, leading context.Context, before lease.Session, releases bool, rep *seqpb.RestartReply) error {
 	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
 	defer cancel()
 	w.began = time.Now()
 	for now := before; now == before || now == (lease.Session{}); now = w.leader.Serving(w.node) {
 		gone := false
-		if err := w.group.Read(func(st *state.State) { gone = !handsBack && !knowsNode(&st.Meta, w.node) }); err != nil {
+		if err := w.group.Read(func(st *state.State) { gone = !releases && !knowsNode(&st.Meta, w.node) }); err != nil {
 			return err
 		}
 		switch {

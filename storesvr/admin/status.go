@@ -76,7 +76,7 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 	rep := &seqpb.StatusReply{Cluster: o.cfg.Cluster, ClusterId: m.Genesis.ClusterID, MapVersion: m.Published.Map.Version}
 	set := &seqpb.SetStatus{Name: o.cfg.Set, RouteVersion: m.RouteVersion, Sections: uint32(len(m.Sections))}
 	set.Closed, set.Differ = m.Closed, o.group.Differ()
-	set.ClusterVersion, set.Founding = m.ClusterVersion(), m.Genesis.Founding
+	set.ClusterVersion, set.Founding = m.ClusterVersion(), m.Genesis.BootstrapID
 	set.PeakRate, set.Directory = o.group.Growth().PeakAt(time.Now()), m.Directory != nil
 	set.ClockMs = uint64(time.Now().UnixMilli())
 	set.Ranges = sets.Texts(sets.Live(m.Ranges, m.Spaces()), m.Spaces())

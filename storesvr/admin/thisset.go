@@ -76,7 +76,7 @@ func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep 
 		return rep, err
 	}
 	t.log.Warn("set reopened", zap.Uint64("margin", rep.Margin), zap.String("closed_for", closed))
-	return rep, t.group.Read(func(st *state.State) { rep.Raised = uint64(st.Meta.Raised) })
+	return rep, t.group.Read(func(st *state.State) { rep.Raised = uint64(st.Meta.Margins) })
 }
 
 // SetLease changes the lease duration. If the requested duration is zero, it only reports the

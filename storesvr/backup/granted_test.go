@@ -22,7 +22,7 @@ func newTakenOver() takenOver {
 	apply := func(c state.Command) state.Reply { return s.Apply(s.Applied+1, c) }
 	apply(state.Genesis{Cluster: "c", ClusterID: "id", Set: "s1", Sections: 1, Spaces: terms.DefaultSpaces()}.OwningAll())
 	for _, op := range []state.Op{
-		{Kind: state.OpExtend, Epoch: 1, Key: terms.Key{Space: 1, Hi: 7}, Step: 1000},
+		{Kind: state.OpReserve, Epoch: 1, Key: terms.Key{Space: 1, Hi: 7}, Step: 1000},
 		{Kind: state.OpTakeOver, Epoch: 2, Key: terms.Key{Space: 1}, Step: 100},
 		{Kind: state.OpTakeOver, Epoch: 3, Key: terms.Key{Space: 1}, Step: 100},
 	} {

@@ -70,7 +70,7 @@ func NewKeeper(cfg KeeperConfig, from Replica) *Keeper {
 func (k *Keeper) NewerThan(st *state.State) string {
 	h := &k.inherited
 	saved := status.Progress{BootstrapID: h.Covers.BootstrapID, Floor: uint64(h.Covers.Floor), Applied: h.Applied}
-	own := status.Progress{BootstrapID: st.Genesis.Founding, Floor: uint64(st.Untouched), Applied: st.Applied}
+	own := status.Progress{BootstrapID: st.Genesis.BootstrapID, Floor: uint64(st.Untouched), Applied: st.Applied}
 	if h.Covers == k.Covers() && saved.NewerThan(own) {
 		return k.inheritedFile
 	}
@@ -331,5 +331,5 @@ func headOf(path string) (s Summary, p status.Progress, err error) {
 	if err != nil {
 		return s, p, err
 	}
-	return s, status.ProgressOf(s.Meta.Genesis.ClusterID, s.Meta.Genesis.Founding, s.Untouched, applied), nil
+	return s, status.ProgressOf(s.Meta.Genesis.ClusterID, s.Meta.Genesis.BootstrapID, s.Untouched, applied), nil
 }

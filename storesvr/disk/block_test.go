@@ -25,9 +25,9 @@ import (
 
 func drawRecord(rt *rapid.T) state.Record {
 	floor := rapid.Uint64Range(0, uint64(terms.MaxSeq)).Draw(rt, "floor") >> rapid.IntRange(0, 63).Draw(rt, "shift")
-	r := state.Record{Floor: terms.Seq(floor), Bound: terms.Seq(floor), HoleAtFloor: rapid.Bool().Draw(rt, "hole"), Moved: rapid.Bool().Draw(rt, "moved")}
+	r := state.Record{Floor: terms.Seq(floor), Bound: terms.Seq(floor), GapAtFloor: rapid.Bool().Draw(rt, "hole"), Moved: rapid.Bool().Draw(rt, "moved")}
 	if rapid.Bool().Draw(rt, "raised") {
-		r.Raised = terms.Seq(rapid.Uint64Range(0, uint64(terms.MaxSeq)).Draw(rt, "by") >> rapid.IntRange(0, 63).Draw(rt, "raised shift"))
+		r.Margins = terms.Seq(rapid.Uint64Range(0, uint64(terms.MaxSeq)).Draw(rt, "by") >> rapid.IntRange(0, 63).Draw(rt, "raised shift"))
 	}
 	if rapid.Bool().Draw(rt, "held") {
 		r.Epoch = terms.Epoch(rapid.Uint64Min(1).Draw(rt, "epoch"))

@@ -112,7 +112,7 @@ func newDirFixture(t *testing.T) *dirFixture {
 	list, err := snaps.List()
 	must(err)
 	s.snap = *list[0]
-	must(d.SaveIdentity(func(id *Identity) { id.ClusterID, id.Founding, id.Joined = "id-1", "life-1", true }))
+	must(d.SaveIdentity(func(id *Identity) { id.ClusterID, id.BootstrapID, id.Joined = "id-1", "life-1", true }))
 	must(d.Close())
 	must(filepath.Walk(dir, func(path string, fi os.FileInfo, err error) error {
 		if err != nil || fi.IsDir() {

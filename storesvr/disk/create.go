@@ -23,7 +23,7 @@ var ErrHasData = errors.New("the directory has data")
 // for its peers has none. HasData changes nothing.
 func HasData(dir string) (bool, error) {
 	id, known, err := LoadIdentity(dir)
-	if err != nil || id.ClusterID != "" || id.Founding != "" || id.Followed {
+	if err != nil || id.ClusterID != "" || id.BootstrapID != "" || id.Followed {
 		return true, err
 	}
 	traces := []string{committedDir} // An interrupted Replace may have moved the identity there.
@@ -59,7 +59,7 @@ func MayBootstrap(dir string) (bool, error) { return exists(filepath.Join(dir, p
 
 // usePermit deletes the permit once the node belongs to a Set, whichever node has bootstrapped that.
 func usePermit(dir string, id Identity) error {
-	if id.Founding == "" {
+	if id.BootstrapID == "" {
 		return nil
 	}
 	path := filepath.Join(dir, permitFile)

@@ -252,7 +252,7 @@ func (d *Dir) checkStateIdentity(meta *state.Meta) error {
 		return nil
 	}
 	found := Identity{Cluster: meta.Genesis.Cluster, Set: meta.Genesis.Set, Node: d.identity.Node,
-		ClusterID: meta.Genesis.ClusterID, Founding: meta.Genesis.Founding}
+		ClusterID: meta.Genesis.ClusterID, BootstrapID: meta.Genesis.BootstrapID}
 	err := found.Check(d.Path, d.identity)
 	var re *files.RefusedError
 	if errors.As(err, &re) {

@@ -35,8 +35,8 @@ type Identity struct {
 	Node    string `json:"node"`
 	// ClusterID is empty until this node has applied the Set's first command.
 	ClusterID string `json:"cluster_id,omitempty"`
-	// Founding is the Set's bootstrap ID. It is empty until the node learns the ID.
-	Founding string `json:"founding,omitempty"`
+	// BootstrapID is the Set's bootstrap ID. It is empty until the node learns the ID.
+	BootstrapID string `json:"founding,omitempty"`
 	// Formatted is set once state.db and raft.db have been created. From then on, a missing file
 	// means data loss.
 	Formatted bool `json:"formatted"`
@@ -62,7 +62,7 @@ func (id Identity) Learn(change func(*Identity)) (Identity, error) {
 	next := id
 	next.Seen = maps.Clone(id.Seen)
 	change(&next)
-	next.ClusterID, next.Founding = cmp.Or(next.ClusterID, id.ClusterID), cmp.Or(next.Founding, id.Founding)
+	next.ClusterID, next.BootstrapID = cmp.Or(next.ClusterID, id.ClusterID), cmp.Or(next.BootstrapID, id.BootstrapID)
 	return next, next.Check("", id)
 }
 
@@ -105,7 +105,7 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 	d.DisallowUnknownFields()
 	err = d.Decode(&whole)
 	if f.Format == 1 && whole.Checksum == "" { // format 1 had no checksum and no bootstrap ID
-		whole.Founding = upgrade.BootstrapID(whole.ClusterID, whole.Set)
+		whole.BootstrapID = upgrade.BootstrapID(whole.ClusterID, whole.Set)
 	} else if err == nil {
 		var sum string
 		if sum, err = whole.checksum(); err == nil && sum != whole.Checksum {
@@ -134,7 +134,7 @@ func (id Identity) Check(dir string, want Identity) error {
 	}
 	for _, c := range []struct{ what, found, want string }{
 		{"cluster id", id.ClusterID, want.ClusterID},
-		{"founding", id.Founding, want.Founding},
+		{"founding", id.BootstrapID, want.BootstrapID},
 	} {
 		if c.found != "" && c.want != "" && c.found != c.want {
 			return &files.RefusedError{Path: path, What: c.what, Found: c.found, Want: c.want, Remedy: remedy}

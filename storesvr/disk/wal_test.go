@@ -213,7 +213,7 @@ func TestVerifyAcceptsAStateThatASnapshotHasBroughtAheadOfTheLog(t *testing.T) {
 	d := openTestDir(t, t.TempDir())
 	storeNoops(t, d.Log, 1, 5)
 	st := state.New(d.State)
-	g := state.Genesis{Cluster: "c", ClusterID: "id", Set: "s1", Founding: "id", Sections: 4, Spaces: terms.DefaultSpaces()}
+	g := state.Genesis{Cluster: "c", ClusterID: "id", Set: "s1", BootstrapID: "id", Sections: 4, Spaces: terms.DefaultSpaces()}
 	st.Apply(1, g.OwningAll())
 	d.State.Commit(40, &st.Meta)
 	noError(t, d.State.Flush(t.Context(), 40, &st.Meta))

@@ -16,7 +16,7 @@ func TestLargestAppendRequestFitsWithinIOTimeout(t *testing.T) {
 	const linkBytes = 100e6 / 8
 	b := state.Batch{Session: 1 << 20, Incarnation: 1 << 10, Seq: 1 << 40}
 	for range batchOpsMax {
-		b.Ops = append(b.Ops, state.Op{Kind: state.OpExtend, Key: terms.Key{Space: 2, Hi: 1, Lo: 1}, Epoch: 1 << 20, Cur: 1 << 40, Step: 1 << 20})
+		b.Ops = append(b.Ops, state.Op{Kind: state.OpReserve, Key: terms.Key{Space: 2, Hi: 1, Lo: 1}, Epoch: 1 << 20, Cur: 1 << 40, Step: 1 << 20})
 	}
 	request := len(codec.EncodeCommand(nil, b)) * raftnode.MaxAppendEntries
 	if most := int(linkBytes * raftnet.IOTimeout.Seconds()); request > most {

@@ -166,7 +166,7 @@ func TestReleasedSectionGoesToPlannedNextOwner(t *testing.T) {
 	release := func(sec terms.Section, e terms.Epoch) state.Op {
 		return state.Op{Kind: state.OpRelease, Section: sec, Epoch: e, Next: 77}
 	}
-	b := state.Batch{Session: 1, Ops: []state.Op{release(3, 7), release(3, 6), release(4, 7), release(5, 7), {Kind: state.OpExtend}}}
+	b := state.Batch{Session: 1, Ops: []state.Op{release(3, 7), release(3, 6), release(4, 7), release(5, 7), {Kind: state.OpReserve}}}
 	s.fillNext(&b)
 	for i, want := range []terms.SessionID{2, 0, 0, 0, 0} {
 		if b.Ops[i].Next != want {

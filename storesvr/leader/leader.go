@@ -73,8 +73,8 @@ type Config struct {
 // Duty is a background task that runs while this node is the leader. It must return when ctx ends.
 type Duty func(ctx context.Context, log *zap.Logger)
 
-// Founding returns the bootstrap commands for a Set that has no state yet.
-type Founding func(ctx context.Context, log *zap.Logger) ([]state.Command, error)
+// BootstrapID returns the bootstrap commands for a Set that has no state yet.
+type Bootstrap func(ctx context.Context, log *zap.Logger) ([]state.Command, error)
 
 // Leader decides which AllocSvr owns each section. Every store has a Leader, but it acts only while
 // the store is the Raft leader.
@@ -123,14 +123,14 @@ func New(ctx context.Context, cfg Config, g *raftnode.Group) *Leader {
 
 // Run starts the leader's work whenever this node becomes the Raft leader, and stops it when
 // leadership is lost. It returns when the Leader's context ends or the Raft group fails.
-func (l *Leader) Run(found Founding, duties ...Duty) {
+func (l *Leader) Run(bootstrap Bootstrap, duties ...Duty) {
 	defer l.endTerm()
 	for {
 		select {
 		case leads := <-l.group.Leads():
 			l.endTerm()
 			if leads {
-				l.term.Store(l.beginTerm(found, duties))
+				l.term.Store(l.beginTerm(bootstrap, duties))
 				l.changed.Give()
 			}
 		case <-l.group.Failed():
@@ -201,7 +201,7 @@ func (l *Leader) Address() string {
 	return ""
 }
 
-// Founding returns the bootstrap ID of this store's Set. Any store can serve the call, but only the
+// BootstrapID returns the bootstrap ID of this store's Set. Any store can serve the call, but only the
 // leader includes the member list.
 func (l *Store) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
 	rep := &seqpb.FoundingReply{Node: l.cfg.Self.ID, RaftAddr: l.cfg.Self.RaftAddr, HasLog: len(l.group.Members()) > 0}
@@ -216,7 +216,7 @@ func (l *Store) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.Foundi
 			m.Addr = st.Meta.Stores[m.Id].RPCAddr
 		}
 		if g := &st.Meta.Genesis; g.Sections != 0 {
-			rep.ClusterId, rep.Set, rep.Founding = g.ClusterID, g.Set, g.Founding
+			rep.ClusterId, rep.Set, rep.Founding = g.ClusterID, g.Set, g.BootstrapID
 		}
 	})
 	return rep, err
@@ -321,22 +321,22 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 }
 
 // checkCaller rejects an AllocSvr that has a different cluster ID or bootstrap ID.
-func (l *Store) checkCaller(clusterID, founding string) *seqpb.Refusal {
-	if r := l.CheckCluster(clusterID); r != nil || founding == "" {
+func (l *Store) checkCaller(clusterID, bootstrapID string) *seqpb.Refusal {
+	if r := l.CheckCluster(clusterID); r != nil || bootstrapID == "" {
 		return r
 	}
 	var own string
-	if err := l.group.Read(func(st *state.State) { own = st.Meta.Genesis.Founding }); err != nil {
+	if err := l.group.Read(func(st *state.State) { own = st.Meta.Genesis.BootstrapID }); err != nil {
 		return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%v", err)
 	}
-	if own != "" && founding != own {
-		return status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, "%s", l.bootstrapMismatch(own, founding))
+	if own != "" && bootstrapID != own {
+		return status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, "%s", l.bootstrapMismatch(own, bootstrapID))
 	}
 	return nil
 }
 
-func (l *Leader) bootstrapMismatch(own, founding string) string {
-	return fmt.Sprintf("set %s has bootstrap ID %s, not %s: it was bootstrapped again", l.cfg.Set, own, founding)
+func (l *Leader) bootstrapMismatch(own, bootstrapID string) string {
+	return fmt.Sprintf("set %s has bootstrap ID %s, not %s: it was bootstrapped again", l.cfg.Set, own, bootstrapID)
 }
 
 // Linearizable confirms that this node is still the leader, so that a following read sees every

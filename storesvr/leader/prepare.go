@@ -24,15 +24,15 @@ func (t *term) prepare() bool {
 		}
 		return false
 	}
-	var founded, interrupted, converted, open, outdated bool
+	var bootstrapped, interrupted, converted, open, outdated bool
 	var stores map[string]state.StoreNode
 	var newer string
 	if err := l.group.Read(func(st *state.State) {
-		founded, stores = st.Meta.Genesis.Sections != 0, maps.Clone(st.Meta.Stores)
-		converted = founded && st.Lease == 0
-		interrupted = founded && !converted && len(stores) == 0
-		outdated = founded && st.ClusterVersion() < state.MinVersion
-		open = founded && st.Closed == ""
+		bootstrapped, stores = st.Meta.Genesis.Sections != 0, maps.Clone(st.Meta.Stores)
+		converted = bootstrapped && st.Lease == 0
+		interrupted = bootstrapped && !converted && len(stores) == 0
+		outdated = bootstrapped && st.ClusterVersion() < state.MinVersion
+		open = bootstrapped && st.Closed == ""
 		if open {
 			newer = l.cfg.NewerBackup(st)
 		}
@@ -48,7 +48,7 @@ func (t *term) prepare() bool {
 		place = "the backup_url of " + place
 	}
 	var todo []state.Command
-	if !founded || interrupted {
+	if !bootstrapped || interrupted {
 		var err error
 		if todo, err = t.bootstrap(t.ctx, t.log); err != nil {
 			if t.ctx.Err() == nil {

@@ -17,9 +17,9 @@ import (
 )
 
 func (l *Store) checkHello(h *seqpb.Hello) error {
-	var clusterID, founding string
+	var clusterID, bootstrapID string
 	if err := l.group.Read(func(st *state.State) {
-		clusterID, founding = st.Meta.Genesis.ClusterID, st.Meta.Genesis.Founding
+		clusterID, bootstrapID = st.Meta.Genesis.ClusterID, st.Meta.Genesis.BootstrapID
 	}); err != nil {
 		return err
 	}
@@ -30,8 +30,8 @@ func (l *Store) checkHello(h *seqpb.Hello) error {
 		return refused(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "this store belongs to cluster %q, not %q: check the addresses of the stores", l.cfg.Cluster, h.Cluster)
 	case h.ClusterId != "" && h.ClusterId != clusterID:
 		return refused(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "cluster %q has id %s, not %s: it was bootstrapped again", l.cfg.Cluster, clusterID, h.ClusterId)
-	case h.Founding != "" && founding != "" && h.Founding != founding:
-		return refused(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, "%s", l.bootstrapMismatch(founding, h.Founding))
+	case h.Founding != "" && bootstrapID != "" && h.Founding != bootstrapID:
+		return refused(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, "%s", l.bootstrapMismatch(bootstrapID, h.Founding))
 	case h.Node == "" || h.Addr == "":
 		return status.Invalidf("a hello needs a node name and an address")
 	}
@@ -51,7 +51,7 @@ const otherSetsWait = 5 * time.Second
 
 // justRecovered reports whether the state is as seqsvr recover leaves it: one store, and no AllocSvr.
 func justRecovered(m *state.Meta) bool {
-	return status.Recovered(m.Genesis.Founding) && len(m.Stores) == 1 && len(m.Sessions) == 0
+	return status.Recovered(m.Genesis.BootstrapID) && len(m.Stores) == 1 && len(m.Sessions) == 0
 }
 
 // attach registers a new session or resumes an existing one, and creates the session's stream.
@@ -164,7 +164,7 @@ func (t *term) welcome(ses *state.SessionState, resumed bool, whyNot string) *se
 		w.TtlMs, w.MarginMs, w.HeartbeatMs = millis(ttl), millis(lease.Margin(ttl)), millis(heartbeatOf(ttl))
 		w.Users = st.Meta.EncodedUsers()
 		w.Pass = g.Pass(ses.ID, ses.Node)
-		w.ClusterId, w.Founding, w.Sections, w.Spaces = g.ClusterID, g.Founding, g.Sections, status.Spaces(st.Meta.Spaces())
+		w.ClusterId, w.Founding, w.Sections, w.Spaces = g.ClusterID, g.BootstrapID, g.Sections, status.Spaces(st.Meta.Spaces())
 	})
 	return w
 }

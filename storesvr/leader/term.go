@@ -39,7 +39,7 @@ type term struct {
 	cancel    context.CancelFunc
 	wg        sync.WaitGroup
 	number    uint64
-	bootstrap Founding
+	bootstrap Bootstrap
 	duties    []Duty
 	ready     atomic.Bool
 	// waits says why prepare waits for the bucket. It is nil otherwise.
@@ -100,9 +100,9 @@ type term struct {
 	age ageClock
 }
 
-func (l *Leader) beginTerm(found Founding, duties []Duty) *term {
+func (l *Leader) beginTerm(bootstrap Bootstrap, duties []Duty) *term {
 	t := &term{
-		l: l, number: l.group.Status().Term, bootstrap: found, duties: duties,
+		l: l, number: l.group.Status().Term, bootstrap: bootstrap, duties: duties,
 		wake: make(chan struct{}, 1), directivesChanged: notify.NewSignal(),
 		book:     lease.NewBook(l.cfg.LeaseTTL, lease.Margin(l.cfg.LeaseTTL)),
 		liveness: newLiveness(heartbeatOf(l.cfg.LeaseTTL)),

@@ -162,10 +162,10 @@ func (v *mover) syncAndCompare(s *chunkCopy) error {
 	if err != nil {
 		return err
 	}
-	raised := now.unused.Untouched > s.unused.Untouched // An exemption begins or ends only together with that.
+	advanced := now.unused.Untouched > s.unused.Untouched // An exemption begins or ends only together with that.
 	s.unused = now.unused
 	// Without records, the comparison could not tell that the target has lost the chunk with its data.
-	announce := raised || len(now.records) == 0
+	announce := advanced || len(now.records) == 0
 	// Callers wait for the frozen keys, so these records take a throttle that never shrinks.
 	if err := v.importAll(&bulk.Throttle{}, s, changedRecords(s.records, now.records), announce); err != nil {
 		return err

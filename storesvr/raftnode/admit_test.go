@@ -16,7 +16,7 @@ func TestTrialRefusesACommandThatPanicsOrLeavesUnloadableMetadata(t *testing.T) 
 		"harmless":       {func(*state.State) {}, false},
 		"panics":         {func(s *state.State) { s.Sessions = nil }, true},
 		"overflows":      {func(s *state.State) { s.NextSession = math.MaxUint64 }, true},
-		"faulty already": {func(s *state.State) { s.Raised = 1 }, false},
+		"faulty already": {func(s *state.State) { s.Margins = 1 }, false},
 	} {
 		st := state.New(state.NewMapKeys())
 		st.Apply(1, state.Genesis{Cluster: "c", ClusterID: "id", Set: "s1", Sections: 4, Spaces: terms.DefaultSpaces()}.OwningAll())

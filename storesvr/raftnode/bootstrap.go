@@ -111,7 +111,7 @@ func (h *host) awaitBootstrap() {
 	told := ""
 	for round := 0; len(h.servers()) == 0; round++ {
 		why := h.pollInitialMembers()
-		if why == "" || h.cfg.Bugs.FoundAlone {
+		if why == "" || h.cfg.Bugs.BootstrapAlone {
 			if err := h.bootstrap(); err != nil {
 				h.fail(fmt.Errorf("bootstrap the Set: %w", err))
 			}
@@ -134,7 +134,7 @@ func (h *host) awaitBootstrap() {
 // initial members report that they have no data.
 func (h *host) pollInitialMembers() string {
 	all := h.firstMembers().Servers
-	own := h.founders()
+	own := h.initialMembers()
 	reasons := make([]string, len(all))
 	var wg sync.WaitGroup
 	for i, s := range all {
@@ -159,8 +159,8 @@ func (h *host) pollInitialMember(s raft.Server, own []string) string {
 	switch {
 	case err != nil:
 		return fmt.Sprintf("%s has not confirmed that it is also empty (%v): start it or, if it is gone for good, use seqsvr recover", s.ID, err)
-	case p.Unborn && !slices.Equal(p.Founders, own):
-		return fmt.Sprintf("%s would bootstrap it with %v, this node with %v: give both the same peers and bootstrap", s.ID, p.Founders, own)
+	case p.Unborn && !slices.Equal(p.InitialMembers, own):
+		return fmt.Sprintf("%s would bootstrap it with %v, this node with %v: give both the same peers and bootstrap", s.ID, p.InitialMembers, own)
 	}
 	return ""
 }

@@ -175,8 +175,8 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 		damaged := fmt.Errorf("%s: %w: it is damaged; %s", entry, derr, files.RemedyWipe)
 		return rep, false, f.failed(cmp.Or(newer.Error(entry, derr), damaged))
 	}
-	g, founds := c.(state.Genesis)
-	if founds && f.st.Meta.Genesis.Sections == 0 {
+	g, bootstraps := c.(state.Genesis)
+	if bootstraps && f.st.Meta.Genesis.Sections == 0 {
 		if err := f.checkGenesis("the Genesis", &g); err != nil {
 			return rep, false, f.failed(err)
 		}
@@ -188,7 +188,7 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 	if rep, err = f.change(l.Index, c); err != nil {
 		return rep, false, err
 	}
-	if founds && rep.Refusal == state.OK {
+	if bootstraps && rep.Refusal == state.OK {
 		if err := f.saveBootstrapID(&g); err != nil {
 			return rep, false, f.failed(err)
 		}
@@ -413,9 +413,9 @@ func (f *fsm) stopped() error {
 // checkGenesis rejects a bootstrap record whose cluster, Set or bootstrap ID differs from this
 // node's. The string argument names the record's origin in the error.
 func (f *fsm) checkGenesis(what string, g *state.Genesis) error {
-	found := disk.Identity{Cluster: g.Cluster, Set: g.Set, Node: f.want.Node, ClusterID: g.ClusterID, Founding: g.Founding}
+	found := disk.Identity{Cluster: g.Cluster, Set: g.Set, Node: f.want.Node, ClusterID: g.ClusterID, BootstrapID: g.BootstrapID}
 	want, id := f.want, f.identity.Identity()
-	want.Founding = id.Founding
+	want.BootstrapID = id.BootstrapID
 	if id.ClusterID != "" {
 		want.ClusterID = id.ClusterID
 	}
@@ -430,7 +430,7 @@ func (f *fsm) checkGenesis(what string, g *state.Genesis) error {
 }
 
 func (f *fsm) saveBootstrapID(g *state.Genesis) error {
-	return f.identity.SaveIdentity(func(id *disk.Identity) { id.ClusterID, id.Founding = g.ClusterID, g.Founding })
+	return f.identity.SaveIdentity(func(id *disk.Identity) { id.ClusterID, id.BootstrapID = g.ClusterID, g.BootstrapID })
 }
 
 type alreadyAppliedError struct{ snapshot, applied uint64 }

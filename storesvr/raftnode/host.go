@@ -49,10 +49,10 @@ func (h *host) Preamble(to string) raftnet.Preamble {
 	id := h.st.Identity.Identity()
 	closed, _ := h.BootstrapMode()
 	return raftnet.Preamble{
-		Cluster: h.cfg.Cluster, Set: h.cfg.Set, Node: h.cfg.ID, Founding: id.Founding,
-		Unborn: h.hasNoData(&id), Founders: h.founders(), Members: h.members(), Marks: id.Marks, Seen: id.Seen[to],
+		Cluster: h.cfg.Cluster, Set: h.cfg.Set, Node: h.cfg.ID, BootstrapID: id.BootstrapID,
+		Unborn: h.hasNoData(&id), InitialMembers: h.initialMembers(), Members: h.members(), Marks: id.Marks, Seen: id.Seen[to],
 		Idle: h.idle(), Page: h.compared.digest(), MaxVersion: state.MaxVersion, RequestsMax: h.cfg.RequestsMax,
-		FoundClosed: id.Founding == "" && closed, Unverified: !h.Verified(),
+		FoundClosed: id.BootstrapID == "" && closed, Unverified: !h.Verified(),
 	}
 }
 
@@ -61,8 +61,8 @@ func (h *host) hasNoData(id *disk.Identity) bool {
 	return err == nil && last <= bootstrapIndex && id.ClusterID == ""
 }
 
-// founders returns the initial members as "ID=address" strings, sorted by ID.
-func (h *host) founders() (texts []string) {
+// initialMembers returns the initial members as "ID=address" strings, sorted by ID.
+func (h *host) initialMembers() (texts []string) {
 	if !h.cfg.Bootstrap {
 		return nil
 	}
@@ -95,7 +95,7 @@ func (h *host) Meet(in raftnet.Preamble) error {
 		if in.FoundClosed {
 			h.peerWantsClosed.Store(true)
 		}
-		if in.Founding != "" && !in.Unverified {
+		if in.BootstrapID != "" && !in.Unverified {
 			h.verified.Store(true)
 		}
 	}
@@ -128,8 +128,8 @@ func (h *host) noteMembership(in *raftnet.Preamble) {
 	switch {
 	case in.Unborn:
 		delete(h.existingMembers, in.Node)
-	case in.Founding != "":
-		h.existingMembers[in.Node] = fmt.Sprintf("%s has bootstrap ID %s; its leader must add this node", in.Node, in.Founding)
+	case in.BootstrapID != "":
+		h.existingMembers[in.Node] = fmt.Sprintf("%s has bootstrap ID %s; its leader must add this node", in.Node, in.BootstrapID)
 	default:
 		h.existingMembers[in.Node] = in.Node + " is a member already; its leader must add this node"
 	}

@@ -87,8 +87,8 @@ func TestNodeStopsIfIdentityCannotBeSavedDuringSnapshotRestore(t *testing.T) {
 // The node has lost its data but kept its identity file. It then hears from the leader of a
 // different cluster.
 func TestStateMachineRejectsDataWithDifferentClusterOrBootstrapID(t *testing.T) {
-	genesis := func(id, founding string) state.Genesis {
-		return state.Genesis{Cluster: "c", ClusterID: id, Founding: founding, Set: "s1", Sections: 4, Spaces: terms.DefaultSpaces()}.OwningAll()
+	genesis := func(id, bootstrapID string) state.Genesis {
+		return state.Genesis{Cluster: "c", ClusterID: id, BootstrapID: bootstrapID, Set: "s1", Sections: 4, Spaces: terms.DefaultSpaces()}.OwningAll()
 	}
 	for name, foreign := range map[string]state.Genesis{"cluster": genesis("other", "life"), "founding": genesis("id", "other life")} {
 		var re *files.RefusedError
@@ -97,13 +97,13 @@ func TestStateMachineRejectsDataWithDifferentClusterOrBootstrapID(t *testing.T) 
 		}
 		known := &durable.MemoryIdentity{}
 		if f, _ := testFSM(known); apply(f, genesis("id", "life")).(state.Reply).Refusal != state.OK {
-			t.Fatal("not founded")
+			t.Fatal("not bootstrapped")
 		}
 		f, failures := testFSM(known)
 		if err, _ := apply(f, foreign).(error); !errors.As(err, &re) || re.What != name && re.What != name+" id" || len(*failures) != 1 {
 			t.Errorf("another %s: %v, the node was told %v", name, err, *failures)
 		}
-		if f.st.Meta.Genesis.Sections != 0 || known.Identity().Founding != "life" {
+		if f.st.Meta.Genesis.Sections != 0 || known.Identity().BootstrapID != "life" {
 			t.Errorf("another %s was applied: %+v, %+v", name, f.st.Meta.Genesis, known.Identity())
 		}
 		f, _ = testFSM(known)

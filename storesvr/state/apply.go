@@ -17,7 +17,7 @@ const (
 // Apply executes one command at the given Raft index, which must increase from call to call. If the
 // command changes the routing, the route table's version increases to at least that index.
 func (s *State) Apply(index uint64, c Command) (rep Reply) {
-	rep.Refusal = RefusedNotFounded
+	rep.Refusal = RefusedNotBootstrapped
 	_, bootstraps := c.(Genesis)
 	if bootstraps || s.Meta.Genesis.Sections != 0 {
 		rep.Refusal = c.apply(s, max(index, s.Meta.RouteVersion+1), &rep)
@@ -31,7 +31,7 @@ func (s *State) Apply(index uint64, c Command) (rep Reply) {
 
 func (g Genesis) apply(s *State, index uint64, _ *Reply) Refusal {
 	if s.Meta.Genesis.Sections != 0 {
-		return RefusedFounded
+		return RefusedBootstrapped
 	}
 	if !validGenesis(&g) {
 		return RefusedInvalid
@@ -48,13 +48,13 @@ func (g Genesis) apply(s *State, index uint64, _ *Reply) Refusal {
 		Lease:        g.Lease,
 		LeaseMax:     g.Lease,
 	}
-	s.Meta.FoundSets()
+	s.Meta.BootstrapSets()
 	return OK
 }
 
-// FoundSets initializes the Set's key ranges, migration state and directory from its bootstrap
+// BootstrapSets initializes the Set's key ranges, migration state and directory from its bootstrap
 // command, m.Genesis.
-func (m *Meta) FoundSets() {
+func (m *Meta) BootstrapSets() {
 	m.Ranges = m.Genesis.Ranges
 	m.Out, m.In = map[sets.MoveID]*Outgoing{}, map[sets.MoveID]*Incoming{}
 	if m.Genesis.Directory {
@@ -67,7 +67,7 @@ func validGenesis(g *Genesis) bool {
 	if !validText(g.Cluster) || !validText(g.ClusterID) || !validText(g.Set) ||
 		g.Sections == 0 || g.Sections > SectionsMax ||
 		sets.CheckSpaces(g.Spaces) != nil ||
-		len(g.Founding) > textBytesMax || len(g.Key) > textBytesMax || len(g.Closed) > textBytesMax || g.Lease < 0 || g.Lease > maxLeaseDuration {
+		len(g.BootstrapID) > textBytesMax || len(g.Key) > textBytesMax || len(g.Closed) > textBytesMax || g.Lease < 0 || g.Lease > maxLeaseDuration {
 		return false
 	}
 	// The cluster's first Set must start out owning all keys. A newly added Set must own none.
@@ -179,7 +179,7 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 			s.release(index, sec, op.Next)
 		default:
 			results[i] = s.changeKey(b.Session, sec, *op)
-			if op.Kind != OpExtend && results[i].Refusal == RefusedCur {
+			if op.Kind != OpReserve && results[i].Refusal == RefusedCur {
 				contradicted = append(contradicted, op.Key)
 				if contradictedIn == nil {
 					contradictedIn = map[terms.Section]bool{}
@@ -202,9 +202,9 @@ func (s *State) changeKey(session terms.SessionID, sec terms.Section, op Op) OpR
 		op.Epoch = inherited
 	}
 	switch op.Kind {
-	case OpExtend:
-		return s.extend(sec, &op)
-	case OpReturn:
+	case OpReserve:
+		return s.reserve(sec, &op)
+	case OpReleaseKey:
 		return s.releaseKey(session, &op)
 	}
 	return s.advance(session, sec, &op)
@@ -212,7 +212,7 @@ func (s *State) changeKey(session terms.SessionID, sec terms.Section, op Op) OpR
 
 func (m *Meta) sectionOf(op *Op) (terms.Section, bool) {
 	switch op.Kind {
-	case OpExtend, OpReturn, OpAdvance, OpAlloc, OpAdvanceExact:
+	case OpReserve, OpReleaseKey, OpAdvance, OpAlloc, OpAdvanceExact:
 		return op.Key.Section(m.Genesis.Sections), m.validKey(op.Key)
 	case OpRelease, OpPack, OpFetch, OpSpill, OpAccept, OpDecline, OpTakeOver:
 		return op.Section, int(op.Section) < len(m.Sections)

@@ -39,18 +39,18 @@ type Bugs struct {
 	// HidePendingLoss leaves a lost reservation out of a key's gaps until it has been recorded.
 	HidePendingLoss bool
 
-	// ExtendWhileClosed lets a Set reserve numbers while it is closed.
-	ExtendWhileClosed bool
+	// ReserveWhileClosed lets a Set reserve numbers while it is closed.
+	ReserveWhileClosed bool
 	// CloseKeepsSessions keeps sessions alive when a Set closes.
 	CloseKeepsSessions bool
-	// ForgetRaise reopens a restored Set without adding the restore margin to its
+	// ForgetMargin reopens a restored Set without adding the restore margin to its
 	// counters.
-	ForgetRaise bool
-	// ReuseFounding gives a Set the same bootstrap ID and secret each time that it is bootstrapped.
-	ReuseFounding bool
-	// FoundAlone bootstraps a Set from an empty directory without waiting for the other initial
+	ForgetMargin bool
+	// ReuseBootstrapID gives a Set the same bootstrap ID and secret each time that it is bootstrapped.
+	ReuseBootstrapID bool
+	// BootstrapAlone bootstraps a Set from an empty directory without waiting for the other initial
 	// members.
-	FoundAlone bool
+	BootstrapAlone bool
 	// TrustOldStore ignores evidence from an AllocSvr that the stores were rolled back.
 	TrustOldStore bool
 	// TrustOldArena lets an AllocSvr resume its session from an outdated copy of its shared-memory
@@ -61,9 +61,9 @@ type Bugs struct {
 	// ForgetLongLease assumes that a new lease duration also applies to the leases already granted.
 	ForgetLongLease bool
 
-	// ExtendOutsideRanges injects a bug: a Set changes keys that are migrating or belong to another
+	// ReserveOutsideRanges injects a bug: a Set changes keys that are migrating or belong to another
 	// Set.
-	ExtendOutsideRanges bool
+	ReserveOutsideRanges bool
 	// ThawAfterSeal injects a bug: the source Set of a migration can resume serving keys while they
 	// are being reassigned to the target Set.
 	ThawAfterSeal bool
@@ -94,9 +94,9 @@ type Bugs struct {
 	// ReopenKeepsFrozen lets a migration continue after its source Set is restored. The target
 	// Set's copy of the counters then lacks the restore margin.
 	ReopenKeepsFrozen bool
-	// RaiseImports injects a bug: a Set that was once restored from a backup adds that restore's
+	// AddMarginToImports injects a bug: a Set that was once restored from a backup adds that restore's
 	// margin to counters that migrate in later.
-	RaiseImports bool
+	AddMarginToImports bool
 	// ForgetUntouched injects a bug: a migration does not tell the target Set the value at which
 	// new counters must start after a restore.
 	ForgetUntouched bool

@@ -15,10 +15,10 @@ import (
 func Check(s *State) error {
 	m := &s.Meta
 	if m.Genesis.Sections != uint32(len(m.Sections)) {
-		return fmt.Errorf("state: %d sections kept, %d founded", len(m.Sections), m.Genesis.Sections)
+		return fmt.Errorf("state: %d sections kept, %d at bootstrap", len(m.Sections), m.Genesis.Sections)
 	}
-	if m.Untouched < m.Raised || m.Untouched > terms.MaxSeq || m.LeaseMax < m.Lease {
-		return fmt.Errorf("state: raised by %d with untouched keys at %d, leases of %v with the longest of %v", m.Raised, m.Untouched, m.Lease, m.LeaseMax)
+	if m.Untouched < m.Margins || m.Untouched > terms.MaxSeq || m.LeaseMax < m.Lease {
+		return fmt.Errorf("state: raised by %d with untouched keys at %d, leases of %v with the longest of %v", m.Margins, m.Untouched, m.Lease, m.LeaseMax)
 	}
 	if err := m.Users.Check(); err != nil {
 		return fmt.Errorf("state: %w", err)
@@ -79,7 +79,7 @@ func checkSection(m *Meta, sec terms.Section) error {
 func CheckKey(s *State, k terms.Key, rec Record, gaps []Gap) error {
 	rec, gaps = s.Granted(k, rec, gaps)
 	bad := func(what string) error {
-		return fmt.Errorf("state: key %v: %s: record %+v, ledger %+v", k, what, rec, gaps)
+		return fmt.Errorf("state: key %v: %s: record %+v, gap list %+v", k, what, rec, gaps)
 	}
 	epoch := s.Meta.Sections[k.Section(s.Meta.Genesis.Sections)].Epoch
 	switch {
@@ -89,9 +89,9 @@ func CheckKey(s *State, k terms.Key, rec Record, gaps []Gap) error {
 		return bad("released, but its floor and bound differ")
 	case rec.Epoch > epoch:
 		return bad(fmt.Sprintf("acquired after the section's epoch %d", epoch))
-	case rec.Raised > s.Meta.Raised:
-		return bad(fmt.Sprintf("raised by more than the set's %d", s.Meta.Raised))
-	case rec.Epoch != 0 && s.held(k.Section(s.Meta.Genesis.Sections), rec.Epoch) && (rec.Raised != s.Meta.Raised || s.Meta.Closed != ""):
+	case rec.Margins > s.Meta.Margins:
+		return bad(fmt.Sprintf("raised by more than the set's %d", s.Meta.Margins))
+	case rec.Epoch != 0 && s.held(k.Section(s.Meta.Genesis.Sections), rec.Epoch) && (rec.Margins != s.Meta.Margins || s.Meta.Closed != ""):
 		return bad("held by a live owner, but not written since the set was closed")
 	case rec.Epoch != 0 && rec.Moved:
 		return bad("acquired, but still marked as moved")
@@ -121,7 +121,7 @@ func checkGaps(rec Record, gaps []Gap) error {
 	if last.To > rec.Floor {
 		return errors.New("gap above the floor")
 	}
-	if atFloor := len(gaps) > 0 && last.To == rec.Floor; atFloor != rec.HoleAtFloor {
+	if atFloor := len(gaps) > 0 && last.To == rec.Floor; atFloor != rec.GapAtFloor {
 		return errors.New("the gap-at-floor flag does not match the gaps")
 	}
 	return nil

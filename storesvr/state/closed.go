@@ -65,7 +65,7 @@ func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 		turn = s.touch(fence)
 	}
 	s.Meta.Closed = ""
-	s.Meta.Raised += c.Margin
+	s.Meta.Margins += c.Margin
 	s.Meta.Untouched += c.Margin
 	s.Recovery.Exempt = nil
 	if c.Exempt != nil && len(*c.Exempt) > 0 {
@@ -130,7 +130,7 @@ func (s *State) closeAsStale(index uint64, id terms.SessionID, acked terms.Batch
 
 // After a data loss, a restore margin is added to every counter so that no number is issued twice.
 // This is done lazily. Each record stores the total margin that it already includes
-// (Record.Raised). The rest is added on access, and recorded as a gap. A key without a record
+// (Record.Margins). The rest is added on access, and recorded as a gap. A key without a record
 // starts at Meta.Untouched. Every access to a record that this Set serves must therefore use the
 // functions below.
 
@@ -154,26 +154,26 @@ func (s *State) withMargin(k terms.Key, rec Record, known bool) (Record, Gap) {
 		gap = Gap{}
 	}
 	return Record{
-		Floor: to, Bound: to, Raised: s.Meta.Raised,
-		HoleAtFloor: rec.HoleAtFloor || gap != Gap{}, Moved: rec.Moved,
+		Floor: to, Bound: to, Margins: s.Meta.Margins,
+		GapAtFloor: rec.GapAtFloor || gap != Gap{}, Moved: rec.Moved,
 	}, gap
 }
 
 func (s *State) pendingMargin(k terms.Key, rec *Record, known bool) terms.Seq {
 	switch {
-	case s.Bugs.ForgetRaise, s.isExempt(k.Space):
+	case s.Bugs.ForgetMargin, s.isExempt(k.Space):
 		return 0
 	case !known:
 		return s.Meta.Untouched
 	}
-	return s.Meta.Raised - rec.Raised
+	return s.Meta.Margins - rec.Margins
 }
 
 // touch returns a key's record. If a restore margin has not been added to the counter yet,
 // touch first adds it and saves the record.
 func (s *State) touch(k terms.Key) (rec Record) {
 	rec, known := s.keys().Get(k)
-	if !known || rec.Raised != s.Meta.Raised {
+	if !known || rec.Margins != s.Meta.Margins {
 		s.storeMargin(k, &rec, known)
 	}
 	return rec
@@ -193,7 +193,7 @@ func (s *State) storeMargin(k terms.Key, rec *Record, known bool) {
 
 // put stores a record, whose counter must already include the increases from all restores.
 func (s *State) put(k terms.Key, rec Record) {
-	rec.Raised = s.Meta.Raised
+	rec.Margins = s.Meta.Margins
 	s.keys().Put(k, rec)
 	s.reportChange(k, rec)
 }

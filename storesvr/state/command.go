@@ -26,9 +26,9 @@ type Genesis struct {
 	// Ranges are the key ranges that the Set initially owns, sorted and merged. The directory Set
 	// owns all keys (see OwningAll). Any other Set owns none, unless it replaces a lost Set.
 	Ranges []sets.Range
-	// Founding is a random ID that is generated each time the Set is bootstrapped. It tells a
+	// BootstrapID is a random ID that is generated each time the Set is bootstrapped. It tells a
 	// re-created Set from the original, which may have the same cluster ID.
-	Founding string
+	BootstrapID string
 	// Key is the secret from which session credentials are derived (see Genesis.Pass). Only the
 	// stores know it.
 	Key string
@@ -174,18 +174,18 @@ type Batch struct {
 type OpKind uint8
 
 const (
-	// OpExtend reserves a range of numbers for a key. It is the only way to obtain numbers, except
+	// OpReserve reserves a range of numbers for a key. It is the only way to obtain numbers, except
 	// in an exact space.
-	OpExtend OpKind = 1
-	// OpReturn gives back the numbers that were reserved for a key but not issued. The stored
+	OpReserve OpKind = 1
+	// OpReleaseKey gives back the numbers that were reserved for a key but not issued. The stored
 	// counter becomes Op.Cur, the last issued number.
-	OpReturn OpKind = 2
+	OpReleaseKey OpKind = 2
 	// OpRelease gives up a section, and assigns it to Op.Next if that is set. The sender must first
-	// send a parcel with Op.Keys counters, or else an OpReturn for each key. OpRelease fails if an
-	// OpReturn in the same batch contradicted the stored counter.
+	// send a parcel with Op.Keys counters, or else an OpReleaseKey for each key. OpRelease fails if an
+	// OpReleaseKey in the same batch contradicted the stored counter.
 	OpRelease OpKind = 3
 	// OpVacate reports that the sender has stopped serving a chunk of migrating keys. The sender
-	// must first send an OpReturn for each key. OpVacate fails if an OpReturn in the same batch
+	// must first send an OpReleaseKey for each key. OpVacate fails if an OpReleaseKey in the same batch
 	// contradicted the stored counter, or if the chunk is not being migrated. Op.Epoch is 0.
 	OpVacate OpKind = 4
 	// OpAdvance increases a key's counter to Op.To, and records the skipped numbers as a gap. It
@@ -235,7 +235,7 @@ type Op struct {
 	Key terms.Key
 	// Cur is the last number that the owner issued, or 0 if it does not have the key in memory.
 	Cur terms.Seq
-	// Step is how many numbers OpExtend reserves or OpAlloc issues. It is in [1, MaxSeq].
+	// Step is how many numbers OpReserve reserves or OpAlloc issues. It is in [1, MaxSeq].
 	Step terms.Seq
 	// To is the value to which an advance sets the counter.
 	To terms.Seq

@@ -105,7 +105,7 @@ func (w *world) reopen() {
 	before := maps.Clone(w.values())
 	w.apply(Reopen{Margin: margin})
 	for k, v := range w.values() {
-		if v < before[k]+margin && !w.s.Bugs.ForgetRaise {
+		if v < before[k]+margin && !w.s.Bugs.ForgetMargin {
 			w.violated("key %v read as %d, and reads as %d after a margin of %d", k, before[k], v, margin)
 		}
 	}

@@ -85,7 +85,7 @@ func TestDroppedSpaceIssuesNothingAndKeepsItsName(t *testing.T) {
 	w.apply(Sweep{Keys: []terms.Key{w.key}})
 	for _, op := range []Op{
 		{Kind: OpAlloc, Step: 1, ID: [16]byte{2}}, {Kind: OpAdvanceExact, To: 9}, {Kind: OpAdvance, To: 9, Issued: true},
-		{Kind: OpExtend, Step: 10}, {Kind: OpReturn, Cur: 1},
+		{Kind: OpReserve, Step: 10}, {Kind: OpReleaseKey, Cur: 1},
 	} {
 		if res := w.do(1, op); res.Refusal != RefusedRange {
 			t.Errorf("%+v: %v", op, res.Refusal)

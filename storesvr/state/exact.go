@@ -10,7 +10,7 @@ import (
 )
 
 // In an exact space, the stores issue each number themselves (OpAlloc). In an ordinary space,
-// AllocSvrs reserve ranges of numbers (OpExtend).
+// AllocSvrs reserve ranges of numbers (OpReserve).
 //
 // Switching a space needs no coordination between nodes, because each kind of space rejects the
 // other's operation. OpAlloc also fails for a key until its AllocSvr has released any reserved
@@ -141,11 +141,11 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 		rec = s.declareLost(sec, op.Key, rec)
 	}
 	res := OpResult{Floor: last, Bound: last + op.Step}
-	if rec.HoleAtFloor {
-		res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(s.keys().Gaps(op.Key), last)
+	if rec.GapAtFloor {
+		res.GapFrom, res.GapTo, res.GapCause = gapEndingAt(s.keys().Gaps(op.Key), last)
 	}
 	// Set Moved so that a delayed report of a lower counter from an AllocSvr is ignored.
-	rec.HoleAtFloor, rec.Moved = false, true
+	rec.GapAtFloor, rec.Moved = false, true
 	s.put(op.Key, rec.releasedAt(res.Bound))
 	s.grew(op.Key, last, res.Bound, false)
 	entry := request.Answered(last+1, uint32(op.Step))
@@ -167,7 +167,7 @@ func (s *State) replay(op *Op, e *requestlog.Entry) OpResult {
 	for len(gaps) > 0 && gaps[len(gaps)-1].To > res.Floor {
 		gaps = gaps[:len(gaps)-1]
 	}
-	res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(gaps, res.Floor)
+	res.GapFrom, res.GapTo, res.GapCause = gapEndingAt(gaps, res.Floor)
 	res.Replayed = true
 	return res
 }

@@ -93,28 +93,28 @@ func TestExactModeAllocatesForAnyNodeAndDeduplicatesRetries(t *testing.T) {
 func TestExactModeAllocationFailsWhileKeyHasReservedRange(t *testing.T) {
 	w := newOneOwner(t)
 	w.expect(2, allocOp(1, 1), OpResult{Refusal: RefusedKind})
-	w.must(Op{Kind: OpExtend, Step: 100})
+	w.must(Op{Kind: OpReserve, Step: 100})
 
 	w.setExact(true)
 	w.expect(2, allocOp(1, 1), OpResult{Refusal: RefusedHeld})
-	w.expect(1, Op{Kind: OpExtend, Cur: 5, Step: 100}, OpResult{Refusal: RefusedKind, SectionEpoch: 1})
-	w.must(Op{Kind: OpReturn, Cur: 5})
+	w.expect(1, Op{Kind: OpReserve, Cur: 5, Step: 100}, OpResult{Refusal: RefusedKind, SectionEpoch: 1})
+	w.must(Op{Kind: OpReleaseKey, Cur: 5})
 	w.expect(2, allocOp(1, 1), OpResult{Floor: 5, Bound: 6})
-	w.must(Op{Kind: OpReturn, Cur: 5})
+	w.must(Op{Kind: OpReleaseKey, Cur: 5})
 
 	w.setExact(false)
 	w.expect(2, allocOp(1, 1), OpResult{Floor: 5, Bound: 6, Replayed: true})
 	w.expect(2, allocOp(2, 1), OpResult{Refusal: RefusedKind})
-	w.expect(1, Op{Kind: OpExtend, Step: 10}, OpResult{Floor: 6, Bound: 16, SectionEpoch: 1})
+	w.expect(1, Op{Kind: OpReserve, Step: 10}, OpResult{Floor: 6, Bound: 16, SectionEpoch: 1})
 }
 
 func TestExactModeSkipsNumbersReservedByCrashedNode(t *testing.T) {
 	w := newOneOwner(t)
-	w.must(Op{Kind: OpExtend, Step: 100})
+	w.must(Op{Kind: OpReserve, Step: 100})
 	w.setExact(true)
 	w.apply(Expire{Session: 1, Incarnation: 1})
 	first := w.do(2, allocOp(1, 1))
-	if first.Bound != 101 || first.HoleFrom != 1 || first.HoleTo != 100 {
+	if first.Bound != 101 || first.GapFrom != 1 || first.GapTo != 100 {
 		t.Fatalf("%+v", first)
 	}
 	w.expect(2, allocOp(2, 1), OpResult{Floor: 101, Bound: 102})

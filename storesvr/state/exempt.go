@@ -11,7 +11,7 @@ import (
 // without a record starts at 1.
 //
 // Meta.Raised and Meta.Untouched grow as in any other restore. Whoever ignores or ends an exemption
-// therefore only raises counters, which is safe. Each Reopen replaces the list, so a later restore
+// therefore only advances counters, which is safe. Each Reopen replaces the list, so a later restore
 // without a file ends it.
 
 func (m *Meta) isExempt(space terms.SpaceID) bool { return slices.Contains(m.Recovery.Exempt, space) }

@@ -139,9 +139,9 @@ func (w *moveWorld) takeFromTable(s *State) bool {
 		case !s.Owns(k):
 		case known:
 			kr := Effective(s, k, rec, s.Keys.Gaps(k))
-			hole := len(kr.Gaps) > 0 && kr.Gaps[len(kr.Gaps)-1].To == kr.Floor
+			gap := len(kr.Gaps) > 0 && kr.Gaps[len(kr.Gaps)-1].To == kr.Floor
 			s.Keys.PutGaps(k, kr.Gaps)
-			s.Keys.Put(k, Record{Floor: kr.Floor, Bound: kr.Floor, Raised: s.Raised, HoleAtFloor: hole, Moved: true})
+			s.Keys.Put(k, Record{Floor: kr.Floor, Bound: kr.Floor, Margins: s.Margins, GapAtFloor: gap, Moved: true})
 		default:
 			w.highestRead[k] = 0 // The file shows that the key is unused.
 		}

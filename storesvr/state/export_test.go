@@ -12,7 +12,7 @@ const (
 )
 
 func (s *State) AdmitKey(k terms.Key) Refusal {
-	if s.Bugs.ExtendOutsideRanges {
+	if s.Bugs.ReserveOutsideRanges {
 		return OK
 	}
 	return s.admitKey(k)

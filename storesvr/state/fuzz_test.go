@@ -77,7 +77,7 @@ func FuzzDecodeRecord(f *testing.F) {
 	gaps := []Gap{{From: 1, To: 9, Cause: CauseAdvance}, {From: 20, To: 20, Cause: CauseMachineLoss, Epoch: 9}}
 	f.Add(enc(nil, kept{}))
 	f.Add(enc(nil, kept{Record{Floor: 57, Bound: 10_057, Epoch: 3}, gaps}))
-	f.Add(enc(nil, kept{Record{Floor: 57, Bound: 10_057, Epoch: 3, Raised: 1000}, nil}))
+	f.Add(enc(nil, kept{Record{Floor: 57, Bound: 10_057, Epoch: 3, Margins: 1000}, nil}))
 	fuzzDecoder(f, enc, func(b []byte) (k kept, err error) {
 		k.rec, k.gaps, err = codec.DecodeRecord(b)
 		return k, err
@@ -146,22 +146,22 @@ func sampleCommands() []Command {
 		Assign{[]Assignment{{0, 1}, {1, 2}}},
 		Batch{Session: 1, Incarnation: 1, Seq: 1, Ops: []Op{{Kind: OpAdvance, Epoch: 1, Key: name, To: 100}}},
 		Batch{Session: 1, Incarnation: 1, Seq: 2, Ops: []Op{
-			{Kind: OpExtend, Epoch: 1, Key: key, Step: 100},
-			{Kind: OpExtend, Epoch: 1, Key: name, Step: 100},
+			{Kind: OpReserve, Epoch: 1, Key: key, Step: 100},
+			{Kind: OpReserve, Epoch: 1, Key: name, Step: 100},
 		}},
 		Batch{Session: 1, Incarnation: 1, Seq: 3, Acked: 2, Ops: []Op{
-			{Kind: OpExtend, Epoch: 1, Key: key, Cur: 57, Step: 100},
-			{Kind: OpReturn, Epoch: 1, Key: key, Cur: 60},
+			{Kind: OpReserve, Epoch: 1, Key: key, Cur: 57, Step: 100},
+			{Kind: OpReleaseKey, Epoch: 1, Key: key, Cur: 60},
 		}},
 		Resume{Session: 1, From: 1, Addr: "a:2", Acked: 2, Sent: 3},
 		Expire{Session: 1, Incarnation: 2},
 		Assign{[]Assignment{{0, 2}}},
-		Batch{Session: 2, Incarnation: 1, Seq: 1, Ops: []Op{{Kind: OpExtend, Epoch: 2, Key: name, Step: 7}}},
+		Batch{Session: 2, Incarnation: 1, Seq: 1, Ops: []Op{{Kind: OpReserve, Epoch: 2, Key: name, Step: 7}}},
 		Settle{Section: 0, Epoch: 1, Keys: []terms.Key{key, name}, Done: true},
 		SetDraining{Node: "b", Draining: true},
 		Leave{Session: 2, Incarnation: 1},
 		Batch{Session: 2, Incarnation: 1, Seq: 2, Ops: []Op{
-			{Kind: OpReturn, Epoch: 2, Key: name, Cur: 201},
+			{Kind: OpReleaseKey, Epoch: 2, Key: name, Cur: 201},
 			{Kind: OpRelease, Epoch: 2, Section: 0},
 			{Kind: OpRelease, Epoch: 1, Section: 1, Next: 2},
 		}},
@@ -174,9 +174,9 @@ func sampleCommands() []Command {
 		Register{Node: "c", Addr: "c:1"},
 		SetDraining{Node: "b"},
 		Assign{[]Assignment{{0, 3}}},
-		Batch{Session: 3, Incarnation: 1, Seq: 1, Ops: []Op{{Kind: OpExtend, Epoch: 4, Key: key, Step: 10}}},
+		Batch{Session: 3, Incarnation: 1, Seq: 1, Ops: []Op{{Kind: OpReserve, Epoch: 4, Key: key, Step: 10}}},
 		Freeze{Move: 1, Part: 1, Range: part, To: "t"},
-		Batch{Session: 3, Incarnation: 1, Seq: 2, Ops: []Op{{Kind: OpReturn, Epoch: 4, Key: key, Cur: 60}, {Kind: OpVacate, Move: 1, Part: 1}}},
+		Batch{Session: 3, Incarnation: 1, Seq: 2, Ops: []Op{{Kind: OpReleaseKey, Epoch: 4, Key: key, Cur: 60}, {Kind: OpVacate, Move: 1, Part: 1}}},
 		Seal{Move: 1, Part: 1},
 		Thaw{Move: 1, Part: 1},
 		CommitPart{Move: 1, Part: 1, Keys: 1, Checksum: 7, FrozenUS: 900},
@@ -213,13 +213,13 @@ func sampleCommands() []Command {
 		Register{Node: "d", Addr: "d:1"},
 		Assign{[]Assignment{{0, 3 + SessionsSkipped + 1}}},
 		Batch{Session: 3 + SessionsSkipped + 1, Incarnation: 1, Seq: 1, Ops: []Op{
-			{Kind: OpExtend, Epoch: 4 + EpochsSkipped + 1, Key: key, Step: 10},
+			{Kind: OpReserve, Epoch: 4 + EpochsSkipped + 1, Key: key, Step: 10},
 			{Kind: OpAdvance, Epoch: 4 + EpochsSkipped + 1, Key: key, To: 200, IfNone: true},
 			{Kind: OpAdvance, Epoch: 4 + EpochsSkipped + 1, Key: uid(6), To: 200, IfNone: true},
 		}},
 		Reopen{Margin: 1000},
 		Compare{After: key, Limit: 7},
-		Batch{Session: 3 + SessionsSkipped + 1, Incarnation: 1, Seq: 2, Ops: []Op{{Kind: OpExtend, Epoch: 4 + EpochsSkipped + 1, Key: key, Step: 10}}},
+		Batch{Session: 3 + SessionsSkipped + 1, Incarnation: 1, Seq: 2, Ops: []Op{{Kind: OpReserve, Epoch: 4 + EpochsSkipped + 1, Key: key, Step: 10}}},
 		Resume{Session: 3 + SessionsSkipped + 1, From: 1, Addr: "d:1", Acked: 3, Sent: 3},
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // After a machine loss, the next owner takes over a section with one OpTakeOver for each resident
-// space. The resulting grant stands for an OpExtend of every key that the lost owner held:
+// space. The resulting grant stands for an OpReserve of every key that the lost owner held:
 //
 //	stored:  Floor 57,     Bound 10,000,  Epoch 1
 //	read:    Floor 10,000, Bound 10,100,  Epoch 2, after the gap 58..10,000
@@ -35,8 +35,8 @@ type Grant struct {
 	Space    terms.SpaceID
 	Lost, To terms.Epoch
 	Step     terms.Seq
-	// Raised is Meta.Raised at the takeover. A restore has ended the reservations of older records.
-	Raised terms.Seq
+	// Margins is Meta.Margins at the takeover. A restore has ended the reservations of older records.
+	Margins terms.Seq
 }
 
 func (st *SectionState) grantOf(space terms.SpaceID, lost terms.Epoch) *Grant {
@@ -75,7 +75,7 @@ func (s *State) takeOver(sec terms.Section, op *Op) Refusal {
 		if lost >= st.reservingEpoch() || st.grantOf(space, lost) != nil {
 			continue
 		}
-		grant := Grant{Space: space, Lost: lost, To: st.reservingEpoch(), Step: op.Step, Raised: s.Raised}
+		grant := Grant{Space: space, Lost: lost, To: st.reservingEpoch(), Step: op.Step, Margins: s.Margins}
 		st.Grants = slices.Concat(st.Grants, []Grant{grant})
 		// All keys grow alike, so the section's first position stands for them.
 		s.grew(terms.Key{Space: space, Hi: uint64(sec) << terms.BlockShift}, 0, op.Step, false)
@@ -90,11 +90,11 @@ func (m *Meta) granted(k terms.Key, rec Record) (Record, Gap) {
 		sec := k.Section(m.Genesis.Sections)
 		g := m.Sections[sec].grantOf(k.Space, rec.Epoch)
 		// Like Settle, a grant spares the keys that have migrated, or whose last number was reported.
-		if g == nil || g.Raised != rec.Raised || !m.Owns(k) || m.Out.vacated(sec, rec.Epoch, k) {
+		if g == nil || g.Margins != rec.Margins || !m.Owns(k) || m.Out.vacated(sec, rec.Epoch, k) {
 			break
 		}
 		skipped = Gap{From: cmp.Or(skipped.From, rec.Floor+1), To: rec.Bound, Cause: CauseMachineLoss, Epoch: g.To}
-		rec = Record{Floor: rec.Bound, Bound: min(rec.Bound+g.Step, terms.MaxSeq), Epoch: g.To, Raised: rec.Raised, HoleAtFloor: true}
+		rec = Record{Floor: rec.Bound, Bound: min(rec.Bound+g.Step, terms.MaxSeq), Epoch: g.To, Margins: rec.Margins, GapAtFloor: true}
 	}
 	return rec, skipped
 }
@@ -110,16 +110,16 @@ func (m *Meta) Granted(k terms.Key, rec Record, gaps []Gap) (Record, []Gap) {
 }
 
 // GrantedCounter returns what a session may load for a stored record: a reservation that it holds, and
-// that follows a gap. That is the reply to an OpExtend, so it is valid until the key is released.
+// that follows a gap. That is the reply to an OpReserve, so it is valid until the key is released.
 func (m *Meta) GrantedCounter(session terms.SessionID, k terms.Key, rec Record, gaps []Gap) (parcel.Counter, bool) {
 	st := &m.Sections[k.Section(m.Genesis.Sections)]
 	now, skipped := m.granted(k, rec)
 	holds := session != 0 && st.Owner == session && !st.Packed && now.Epoch == st.reservingEpoch()
-	if !holds || !now.HoleAtFloor || now.Floor == now.Bound || m.admitKey(k) != OK {
+	if !holds || !now.GapAtFloor || now.Floor == now.Bound || m.admitKey(k) != OK {
 		return parcel.Counter{}, false
 	}
 	from := skipped.From
-	if rec.HoleAtFloor {
+	if rec.GapAtFloor {
 		_, gaps = m.Granted(k, rec, gaps)
 		from, _, _ = gapEndingAt(gaps, now.Floor)
 	}

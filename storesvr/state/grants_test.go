@@ -30,7 +30,7 @@ func (w *moveWorld) takeOver(set string) (loaded int) {
 	for _, k := range w.keys {
 		rec, _ := s.Keys.Get(k)
 		if c, ok := s.GrantedCounter(m.session, k, rec, s.Keys.Gaps(k)); ok && m.cells[k] == nil && w.intn(4) > 0 {
-			m.cells[k] = &cell{cur: c.Cur, max: c.Bound, holeFrom: c.GapFrom, holeTo: c.Cur}
+			m.cells[k] = &cell{cur: c.Cur, max: c.Bound, gapFrom: c.GapFrom, gapTo: c.Cur}
 			loaded++
 		}
 	}
@@ -62,7 +62,7 @@ func TestTakeoversAmongMigrationsAndRestoresIssueUniqueOrderedNumbers(t *testing
 // lostKey returns a world in which uid 0 had the given numbers reserved in epoch 1, whose owner is lost.
 func lostKey(reserved terms.Seq) (w *moveWorld, takeOver func(terms.SpaceID, terms.Seq) Refusal) {
 	w = movesOf(1, Bugs{})
-	w.batch("a", Op{Kind: OpExtend, Epoch: 1, Key: uid(0), Step: reserved})
+	w.batch("a", Op{Kind: OpReserve, Epoch: 1, Key: uid(0), Step: reserved})
 	w.die("a")
 	return w, func(space terms.SpaceID, step terms.Seq) Refusal {
 		res, _ := w.batch("a", Op{Kind: OpTakeOver, Epoch: w.owners["a"].epoch[0], Key: terms.Key{Space: space}, Step: step})
@@ -85,7 +85,7 @@ func TestEpochStaysUncleanWhileAGrantLeadsToIt(t *testing.T) {
 	}
 }
 
-func TestTakeoverReservesNothingWhereAnExtendWouldNot(t *testing.T) {
+func TestTakeoverReservesNothingWhereAReservationWouldNot(t *testing.T) {
 	w, takeOver := lostKey(terms.MaxSeq)
 	got := []Refusal{takeOver(1, 0), takeOver(9, 1), takeOver(1, terms.MaxSeq)}
 	rec, _ := w.dir.Keys.Get(uid(0))

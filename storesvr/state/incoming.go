@@ -127,8 +127,8 @@ func (m *Meta) inSpaces(r sets.Range) bool {
 func (s *State) mergeRecord(kr *KeyedRecord) bool {
 	old, known := s.Keys.Get(kr.Key)
 	next := kr.record()
-	if !s.Bugs.RaiseImports {
-		next.Raised = s.Meta.Raised
+	if !s.Bugs.AddMarginToImports {
+		next.Margins = s.Meta.Margins
 	}
 	if known && old.Floor >= next.Floor && !s.Bugs.OverwriteFloors {
 		// Keep the local counter, which is at least as high, but release its reserved numbers.
@@ -136,7 +136,7 @@ func (s *State) mergeRecord(kr *KeyedRecord) bool {
 			return false
 		}
 		kept := old.releasedAt(old.Floor)
-		kept.Moved, kept.Raised = true, next.Raised
+		kept.Moved, kept.Margins = true, next.Margins
 		if kept == old {
 			return false
 		}

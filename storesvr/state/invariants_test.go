@@ -28,7 +28,7 @@ func TestBrokenInvariantsPanicInTests(t *testing.T) {
 			Genesis{Cluster: "c", ClusterID: "id", Set: "s", Sections: 1, Spaces: terms.DefaultSpaces()}.OwningAll(),
 			Register{Node: "a", Addr: "a:1"},
 			Assign{Assignments: []Assignment{{To: 1}}},
-			Batch{Session: 1, Incarnation: 1, Seq: 1, Ops: []Op{{Kind: OpExtend, Epoch: 1, Key: k, Step: 100}}},
+			Batch{Session: 1, Incarnation: 1, Seq: 1, Ops: []Op{{Kind: OpReserve, Epoch: 1, Key: k, Step: 100}}},
 			Expire{Session: 1, Incarnation: 1},
 			Register{Node: "b", Addr: "b:1"},
 			Assign{Assignments: []Assignment{{To: 2}}},

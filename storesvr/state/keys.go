@@ -2,20 +2,20 @@ package state
 
 import "github.com/seqsvr/seqsvr/internal/terms"
 
-// extend reserves a range of numbers for a key. The owner may issue numbers up to the returned
+// reserve reserves a range of numbers for a key. The owner may issue numbers up to the returned
 // bound once the log entry is durable on a quorum. The caller has checked that the sender owns the
 // section in op.Epoch.
 //
 // A retry is harmless, because the range is measured from the floor and not from the previous
 // bound.
-func (s *State) extend(sec terms.Section, op *Op) OpResult {
+func (s *State) reserve(sec terms.Section, op *Op) OpResult {
 	switch {
 	case op.Step == 0 || op.Step > terms.MaxSeq:
 		return OpResult{Refusal: RefusedInvalid}
-	case s.Meta.Closed != "" && !s.Bugs.ExtendWhileClosed:
+	case s.Meta.Closed != "" && !s.Bugs.ReserveWhileClosed:
 		return OpResult{Refusal: RefusedClosed}
 	}
-	if refusal := s.admitKey(op.Key); refusal != OK && !s.Bugs.ExtendOutsideRanges {
+	if refusal := s.admitKey(op.Key); refusal != OK && !s.Bugs.ReserveOutsideRanges {
 		return OpResult{Refusal: refusal}
 	}
 	if s.exact(op.Key) {
@@ -25,7 +25,7 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	var rec Record
 	var refusal Refusal
 	if old.Epoch == op.Epoch {
-		rec, refusal = extendedRecord(old, op)
+		rec, refusal = reservedRecord(old, op)
 	} else {
 		rec, refusal = s.acquired(sec, old, op)
 	}
@@ -37,8 +37,8 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 		s.grew(op.Key, old.Bound, rec.Bound, false)
 	}
 	res := OpResult{Floor: rec.Floor, Bound: rec.Bound}
-	if rec.HoleAtFloor {
-		res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(s.keys().Gaps(op.Key), rec.Floor)
+	if rec.GapAtFloor {
+		res.GapFrom, res.GapTo, res.GapCause = gapEndingAt(s.keys().Gaps(op.Key), rec.Floor)
 	}
 	return res
 }
@@ -69,23 +69,23 @@ func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal
 		rec = s.declareLost(sec, op.Key, rec)
 	}
 	return Record{
-		Floor:       base,
-		Bound:       min(base+op.Step, terms.MaxSeq),
-		Epoch:       op.Epoch,
-		HoleAtFloor: rec.HoleAtFloor,
+		Floor:      base,
+		Bound:      min(base+op.Step, terms.MaxSeq),
+		Epoch:      op.Epoch,
+		GapAtFloor: rec.GapAtFloor,
 	}, OK
 }
 
-// extendedRecord returns a key's record after the same AllocSvr reserves more numbers. It never
+// reservedRecord returns a key's record after the same AllocSvr reserves more numbers. It never
 // lowers the bound, because the owner may be issuing up to it. Op.Cur may be 0, because the reply
 // to the first reservation may have been lost.
-func extendedRecord(rec Record, op *Op) (Record, Refusal) {
+func reservedRecord(rec Record, op *Op) (Record, Refusal) {
 	if op.Cur > rec.Bound {
 		return rec, RefusedCur
 	}
 	if op.Cur > rec.Floor {
 		rec.Floor = op.Cur
-		rec.HoleAtFloor = false
+		rec.GapAtFloor = false
 	}
 	if rec.Floor >= terms.MaxSeq {
 		return rec, RefusedExhausted
@@ -99,7 +99,7 @@ func extendedRecord(rec Record, op *Op) (Record, Refusal) {
 // has closed the key before it reports op.Cur. A report that does not fit the reservation is
 // refused, and the bound stays.
 func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
-	if !s.Owns(op.Key) && !s.Bugs.ExtendOutsideRanges {
+	if !s.Owns(op.Key) && !s.Bugs.ReserveOutsideRanges {
 		return OpResult{Refusal: RefusedRange}
 	}
 	rec := s.touch(op.Key)
@@ -121,9 +121,9 @@ func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 		return OpResult{Refusal: RefusedCur, Floor: rec.Floor, Bound: rec.Bound}
 	}
 	s.put(op.Key, Record{
-		Floor:       last,
-		Bound:       last,
-		HoleAtFloor: rec.HoleAtFloor && last == rec.Floor,
+		Floor:      last,
+		Bound:      last,
+		GapAtFloor: rec.GapAtFloor && last == rec.Floor,
 	})
 	return OpResult{Floor: last, Bound: last}
 }
@@ -131,7 +131,7 @@ func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 // onlyGapAbove reports whether the stored counter exceeds the AllocSvr's value only because of a
 // recorded gap. If so, the AllocSvr has merely missed a reply, and has not lost any data.
 func onlyGapAbove(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
-	if !rec.HoleAtFloor || cur >= rec.Floor {
+	if !rec.GapAtFloor || cur >= rec.Floor {
 		return false
 	}
 	from, _, _ := gapEndingAt(keys.Gaps(k), rec.Floor)
@@ -141,7 +141,7 @@ func onlyGapAbove(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
 // advance increases a key's counter. No AllocSvr other than the sender may hold a reserved range
 // for the key.
 func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpResult {
-	if refusal := s.admitKey(op.Key); refusal != OK && !s.Bugs.ExtendOutsideRanges {
+	if refusal := s.admitKey(op.Key); refusal != OK && !s.Bugs.ReserveOutsideRanges {
 		return OpResult{Refusal: refusal}
 	}
 	_, exists := s.keys().Get(op.Key)
@@ -179,7 +179,7 @@ func (s *State) advanceAdmitted(session terms.SessionID, sec terms.Section, op *
 	if !op.Issued {
 		declare(s.keys(), op.Key, Gap{From: now + 1, To: op.To, Cause: CauseAdvance, Epoch: op.Epoch})
 	}
-	rec.HoleAtFloor, rec.Moved = !op.Issued, rec.Moved || op.Issued
+	rec.GapAtFloor, rec.Moved = !op.Issued, rec.Moved || op.Issued
 	s.put(op.Key, rec.releasedAt(op.To))
 	s.grew(op.Key, now, op.To, true)
 	res := advanced(now, op.To)
@@ -216,7 +216,7 @@ func (s *State) endedClean(sec terms.Section, e terms.Epoch) bool {
 func (s *State) declareLost(sec terms.Section, k terms.Key, rec Record) Record {
 	declare(s.keys(), k, s.lossOf(sec, rec))
 	rec.Floor = rec.Bound
-	rec.HoleAtFloor = true
+	rec.GapAtFloor = true
 	return rec
 }
 

@@ -221,7 +221,7 @@ func (w *moveWorld) serve(set string, k terms.Key) {
 		cur = c.cur
 	}
 	sec := k.Section(moveSections)
-	res, heard := w.batch(set, Op{Kind: OpExtend, Epoch: m.epoch[sec], Key: k, Cur: cur, Step: terms.Seq(1 + w.intn(5))})
+	res, heard := w.batch(set, Op{Kind: OpReserve, Epoch: m.epoch[sec], Key: k, Cur: cur, Step: terms.Seq(1 + w.intn(5))})
 	if !heard || res[0].Refusal != OK {
 		return
 	}
@@ -232,8 +232,8 @@ func (w *moveWorld) serve(set string, k terms.Key) {
 		m.cells[k] = c
 	}
 	c.cur, c.max = max(c.cur, res[0].Floor), res[0].Bound
-	if res[0].HoleTo != 0 && res[0].HoleTo == c.cur {
-		c.holeFrom, c.holeTo = res[0].HoleFrom, res[0].HoleTo
+	if res[0].GapTo != 0 && res[0].GapTo == c.cur {
+		c.gapFrom, c.gapTo = res[0].GapFrom, res[0].GapTo
 	}
 }
 
@@ -241,7 +241,7 @@ func (w *moveWorld) touch(set string, r sets.Range) {
 	m := w.owners[set]
 	for _, k := range w.keys {
 		if m.cells[k] == nil && r.Contains(k.Space, k.Position()) {
-			w.batch(set, Op{Kind: OpExtend, Epoch: m.epoch[k.Section(moveSections)], Key: k, Step: 5})
+			w.batch(set, Op{Kind: OpReserve, Epoch: m.epoch[k.Section(moveSections)], Key: k, Step: 5})
 		}
 	}
 }
@@ -252,14 +252,14 @@ func (w *moveWorld) issued(set string, k terms.Key, c *cell) {
 	switch {
 	case h.issued[n] || n <= h.last:
 		w.violated("key %v: set %s issues %d after %d", k, set, n, h.last)
-	case n != h.last+1 && (c.holeTo != n-1 || c.holeFrom > h.last+1):
-		w.violated("key %v: %d after %d, and hole %d..%d does not declare it", k, n, h.last, c.holeFrom, c.holeTo)
+	case n != h.last+1 && (c.gapTo != n-1 || c.gapFrom > h.last+1):
+		w.violated("key %v: %d after %d, and gap %d..%d does not declare it", k, n, h.last, c.gapFrom, c.gapTo)
 	case h.last == 0 && n-1 <= h.excusable+w.raised:
 	case n-h.last-1 > h.excusable:
 		w.violated("key %v: set %s issues %d after %d, which loses more than the %d that faults excuse", k, set, n, h.last, h.excusable)
 	}
 	h.issued[n], h.last, h.excusable = true, n, 0
-	c.holeFrom, c.holeTo = 0, 0
+	c.gapFrom, c.gapTo = 0, 0
 }
 
 func (w *moveWorld) evict(set string) {
@@ -271,7 +271,7 @@ func (w *moveWorld) evict(set string) {
 	k := keys[w.intn(len(keys))]
 	c := m.cells[k]
 	c.closed = true
-	res, heard := w.batch(set, Op{Kind: OpReturn, Epoch: m.epoch[k.Section(moveSections)], Key: k, Cur: c.cur})
+	res, heard := w.batch(set, Op{Kind: OpReleaseKey, Epoch: m.epoch[k.Section(moveSections)], Key: k, Cur: c.cur})
 	if heard && (res[0].Refusal == OK || res[0].Refusal == RefusedRange) {
 		delete(m.cells, k)
 	}
@@ -332,7 +332,7 @@ func (w *moveWorld) vacate(set string) {
 			if o.Range.Contains(k.Space, k.Position()) {
 				m.cells[k].closed = true
 				back = append(back, k)
-				ops = append(ops, Op{Kind: OpReturn, Epoch: m.epoch[k.Section(moveSections)], Key: k, Cur: m.cells[k].cur})
+				ops = append(ops, Op{Kind: OpReleaseKey, Epoch: m.epoch[k.Section(moveSections)], Key: k, Cur: m.cells[k].cur})
 			}
 		}
 		ops = append(ops, Op{Kind: OpVacate, Move: o.Move, Part: o.Part})
@@ -431,7 +431,7 @@ func TestRandomizedMigrationsIssueUniqueOrderedNumbers(t *testing.T) {
 func TestSimulationDetectsEachDisabledMigrationSafeguard(t *testing.T) {
 	testenv.Long(t)
 	for name, bugs := range map[string]Bugs{
-		"fence of ranges":      {ExtendOutsideRanges: true},
+		"fence of ranges":      {ReserveOutsideRanges: true},
 		"seal binds":           {ThawAfterSeal: true},
 		"seal waits":           {SealWhileWaiting: true},
 		"parts are fenced":     {ImportStalePart: true},
@@ -440,7 +440,7 @@ func TestSimulationDetectsEachDisabledMigrationSafeguard(t *testing.T) {
 		"leftovers are void":   {KeepLeftovers: true},
 		"leftovers stay old":   {SettleLeftovers: true},
 		"vacated stays clean":  {ForgetVacated: true},
-		"raised once":          {RaiseImports: true},
+		"raised once":          {AddMarginToImports: true},
 		"untouched keys":       {ForgetUntouched: true},
 	} {
 		t.Run(name, func(t *testing.T) {

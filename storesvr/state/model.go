@@ -53,9 +53,9 @@ type Meta struct {
 
 	// Closed is the reason why the Set serves nothing, or empty if it is serving.
 	Closed string
-	// Raised is the total margin that restores have added to every counter. It only
+	// Margins is the total margin that restores have added to every counter. It only
 	// increases.
-	Raised terms.Seq
+	Margins terms.Seq
 	// Untouched is the counter value at which a new key starts. The numbers up to that value count
 	// as a gap. A restore increases it. An incoming migration increases it to at least the source
 	// Set's value. It does not apply to the spaces in Recovery.Exempt.
@@ -198,12 +198,12 @@ type Record struct {
 	// Epoch is the fencing token of the AllocSvr that last reserved numbers for the key, or the one
 	// that it inherited. It is 0 once the unused numbers have been released.
 	Epoch terms.Epoch
-	// Raised is the total amount that restores from backup have added to this counter. Restores
-	// update counters lazily, so it lags behind Meta.Raised until the key is next accessed.
-	Raised terms.Seq
-	// HoleAtFloor is true if a gap directly precedes the key's next number. The reply to the next
+	// Margins is the total amount that restores from backup have added to this counter. Restores
+	// update counters lazily, so it lags behind Meta.Margins until the key is next accessed.
+	Margins terms.Seq
+	// GapAtFloor is true if a gap directly precedes the key's next number. The reply to the next
 	// reservation must include that gap, so that clients learn of it.
-	HoleAtFloor bool
+	GapAtFloor bool
 	// Moved is true if the counter was last changed by a migration, an import or an allocation in
 	// an exact space. A delayed report of a lower value from an AllocSvr is then expected, and is
 	// ignored without an error.
@@ -218,7 +218,7 @@ func (r Record) releasedAt(last terms.Seq) Record {
 // MostIssued returns the highest number that may have been issued for a key, including any increase
 // from a restore. The record must have passed Meta.Granted.
 func (m *Meta) MostIssued(rec Record) terms.Seq {
-	return min(rec.Bound+(m.Raised-rec.Raised), terms.MaxSeq)
+	return min(rec.Bound+(m.Margins-rec.Margins), terms.MaxSeq)
 }
 
 // Gap is an inclusive, nonempty range of numbers that may never have been issued. Adjacent gaps
@@ -291,7 +291,7 @@ func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
 
 func (kr *KeyedRecord) record() Record {
 	n := len(kr.Gaps)
-	return Record{Floor: kr.Floor, Bound: kr.Floor, HoleAtFloor: n > 0 && kr.Gaps[n-1].To == kr.Floor, Moved: true}
+	return Record{Floor: kr.Floor, Bound: kr.Floor, GapAtFloor: n > 0 && kr.Gaps[n-1].To == kr.Floor, Moved: true}
 }
 
 func (kr *KeyedRecord) check() error {

@@ -11,7 +11,7 @@ import (
 func TestSectionIsNotHandedOverWithAnIncompleteParcel(t *testing.T) {
 	w := newOneOwner(t)
 	w.apply(SetVersion{Version: MaxVersion})
-	w.must(Op{Kind: OpExtend, Step: 100})
+	w.must(Op{Kind: OpReserve, Step: 100})
 	var b parcel.Builder
 	b.Add(parcel.Counter{Key: w.key, Cur: 5, Bound: 100})
 	release := Op{Kind: OpRelease, Next: 2, Keys: 1}

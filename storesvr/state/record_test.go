@@ -54,9 +54,9 @@ func TestEachOperationChangesOnlyExpectedRecordFields(t *testing.T) {
 		change  func(*oneOwner)
 		changes string
 	}{
-		"reserve": {false, func(w *oneOwner) { w.must(Op{Kind: OpExtend, Step: 9}) }, "Bound Epoch Moved"},
-		"extend":  {true, func(w *oneOwner) { w.must(Op{Kind: OpExtend, Cur: 9, Step: 99}) }, "Floor Bound HoleAtFloor"},
-		"release": {true, func(w *oneOwner) { w.must(Op{Kind: OpReturn, Cur: 9}) }, "Floor Bound Epoch HoleAtFloor"},
+		"reserve": {false, func(w *oneOwner) { w.must(Op{Kind: OpReserve, Step: 9}) }, "Bound Epoch Moved"},
+		"extend":  {true, func(w *oneOwner) { w.must(Op{Kind: OpReserve, Cur: 9, Step: 99}) }, "Floor Bound HoleAtFloor"},
+		"release": {true, func(w *oneOwner) { w.must(Op{Kind: OpReleaseKey, Cur: 9}) }, "Floor Bound Epoch HoleAtFloor"},
 		"advance": {false, func(w *oneOwner) { w.must(Op{Kind: OpAdvance, To: 99}) }, "Floor Bound"},
 		"seed":    {false, func(w *oneOwner) { w.must(Op{Kind: OpAdvance, To: 99, Issued: true}) }, "Floor Bound HoleAtFloor"},
 		"allocate exactly": {false, func(w *oneOwner) {
@@ -77,7 +77,7 @@ func TestEachOperationChangesOnlyExpectedRecordFields(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, before := newOneOwner(t), filledRecord(t)
-			w.Raised, before.Epoch = before.Raised, 0
+			w.Margins, before.Epoch = before.Margins, 0
 			if c.held {
 				before.Epoch, before.Bound, before.Moved = 1, 20, false
 			}

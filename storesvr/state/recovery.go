@@ -62,7 +62,7 @@ func (m *Meta) Coverage(r growth.Reading, now time.Time) Coverage {
 		}
 	}
 	c := Coverage{
-		MadeMS: now.UnixMilli(), BootstrapID: m.Genesis.Founding, Growth: r.Total, PeakRate: r.PeakAt(now),
+		MadeMS: now.UnixMilli(), BootstrapID: m.Genesis.BootstrapID, Growth: r.Total, PeakRate: r.PeakAt(now),
 		Floor: m.Untouched, Ranges: crc32.ChecksumIEEE(ranges),
 	}
 	if m.Directory != nil {

@@ -12,10 +12,10 @@ type Refusal uint8
 
 const (
 	OK Refusal = iota
-	// RefusedNotFounded means that the Set is not bootstrapped yet, and RefusedFounded that it
+	// RefusedNotBootstrapped means that the Set is not bootstrapped yet, and RefusedBootstrapped that it
 	// already is.
-	RefusedNotFounded
-	RefusedFounded
+	RefusedNotBootstrapped
+	RefusedBootstrapped
 	// RefusedSession means that the session is unknown or has ended.
 	RefusedSession
 	// RefusedIncarnation means that the AllocSvr's incarnation in the request does not match its
@@ -114,11 +114,11 @@ type OpResult struct {
 	// Floor is the key's stored counter value after the operation, and Bound is the end of its
 	// reserved range. They are equal if no numbers are reserved.
 	Floor, Bound terms.Seq
-	// HoleFrom, HoleTo and HoleCause describe a gap: the numbers skipped just before the key's next
-	// number. HoleTo is 0 if there is no gap. The owner must report the gap to the client that
+	// GapFrom, GapTo and GapCause describe a gap: the numbers skipped just before the key's next
+	// number. GapTo is 0 if there is no gap. The owner must report the gap to the client that
 	// receives the next number. Until then, every result for the key includes the gap.
-	HoleFrom, HoleTo terms.Seq
-	HoleCause        Cause
+	GapFrom, GapTo terms.Seq
+	GapCause       Cause
 	// SectionEpoch is the section's current fencing token. It is set even on a rejection, so that a
 	// sender with an outdated token learns the current one.
 	SectionEpoch terms.Epoch
@@ -134,34 +134,34 @@ type OpResult struct {
 }
 
 var refusalNames = [...]string{
-	OK:                 "ok",
-	RefusedNotFounded:  "cluster not founded yet",
-	RefusedFounded:     "cluster already founded",
-	RefusedSession:     "session unknown or ended",
-	RefusedIncarnation: "not the session's present incarnation",
-	RefusedOldBatch:    "batch sequence already applied",
-	RefusedNotOwner:    "section not owned by the session",
-	RefusedEpoch:       "not the section's present epoch",
-	RefusedCur:         "number outside what the record allows",
-	RefusedExhausted:   "no numbers left",
-	RefusedHeld:        "held by an owner",
-	RefusedLower:       "would lower a counter",
-	RefusedInvalid:     "field out of range",
-	RefusedRange:       "range not of this set",
-	RefusedFrozen:      "range frozen",
-	RefusedSealed:      "part sealed",
-	RefusedThawed:      "part thawed",
-	RefusedWaiting:     "migration chunk not released yet",
-	RefusedOldPart:     "not the current migration chunk",
-	RefusedDirectory:   "refused by the directory",
-	RefusedClosed:      "set closed",
-	RefusedOpen:        "set not closed",
-	RefusedOldArena:    "arena is an old copy",
-	RefusedOldStore:    "state is an old copy",
-	RefusedLease:       "not the present length of leases",
-	RefusedKind:        "other kind of space",
-	RefusedCount:       "request id used with another count",
-	RefusedEvicted:     "request id may have been evicted",
+	OK:                     "ok",
+	RefusedNotBootstrapped: "cluster not bootstrapped yet",
+	RefusedBootstrapped:    "cluster already bootstrapped",
+	RefusedSession:         "session unknown or ended",
+	RefusedIncarnation:     "not the session's present incarnation",
+	RefusedOldBatch:        "batch sequence already applied",
+	RefusedNotOwner:        "section not owned by the session",
+	RefusedEpoch:           "not the section's present epoch",
+	RefusedCur:             "number outside what the record allows",
+	RefusedExhausted:       "no numbers left",
+	RefusedHeld:            "held by an owner",
+	RefusedLower:           "would lower a counter",
+	RefusedInvalid:         "field out of range",
+	RefusedRange:           "range not of this set",
+	RefusedFrozen:          "range frozen",
+	RefusedSealed:          "part sealed",
+	RefusedThawed:          "part thawed",
+	RefusedWaiting:         "migration chunk not released yet",
+	RefusedOldPart:         "not the current migration chunk",
+	RefusedDirectory:       "refused by the directory",
+	RefusedClosed:          "set closed",
+	RefusedOpen:            "set not closed",
+	RefusedOldArena:        "arena is an old copy",
+	RefusedOldStore:        "state is an old copy",
+	RefusedLease:           "not the present length of leases",
+	RefusedKind:            "other kind of space",
+	RefusedCount:           "request id used with another count",
+	RefusedEvicted:         "request id may have been evicted",
 }
 
 func (r Refusal) String() string { return nameOf("refusal", uint8(r), refusalNames[:]) }

@@ -180,9 +180,9 @@ func ops(t *testing.T, d *datadriven.TestData) []Op {
 		op := Op{To: terms.Seq(num("to")), IfNone: num("if-none") == 1, Epoch: terms.Epoch(num("epoch")), Cur: terms.Seq(num("cur")), Step: terms.Seq(num("step"))}
 		switch f[0] {
 		case "extend":
-			op.Kind, op.Key = OpExtend, uid(n)
+			op.Kind, op.Key = OpReserve, uid(n)
 		case "return":
-			op.Kind, op.Key = OpReturn, uid(n)
+			op.Kind, op.Key = OpReleaseKey, uid(n)
 		case "advance":
 			op.Kind, op.Key = OpAdvance, uid(n)
 		case "release":
@@ -212,8 +212,8 @@ func formatReply(r Reply) string {
 	}
 	for _, res := range r.Results {
 		fmt.Fprintf(&b, "%v: floor %d bound %d", res.Refusal, res.Floor, res.Bound)
-		if res.HoleTo != 0 {
-			fmt.Fprintf(&b, ", hole %d..%d by %v", res.HoleFrom, res.HoleTo, res.HoleCause)
+		if res.GapTo != 0 {
+			fmt.Fprintf(&b, ", gap %d..%d by %v", res.GapFrom, res.GapTo, res.GapCause)
 		}
 		fmt.Fprintf(&b, ", section epoch %d\n", res.SectionEpoch)
 	}
@@ -228,7 +228,7 @@ func (sc *script) key(k terms.Key) string {
 	}
 	fmt.Fprintf(&b, "floor %d bound %d epoch %d, value %d\n", rec.Floor, rec.Bound, rec.Epoch, sc.s.Value(k))
 	for _, g := range sc.s.Gaps(k) {
-		fmt.Fprintf(&b, "hole %d..%d by %v in epoch %d\n", g.From, g.To, g.Cause, g.Epoch)
+		fmt.Fprintf(&b, "gap %d..%d by %v in epoch %d\n", g.From, g.To, g.Cause, g.Epoch)
 	}
 	return b.String()
 }

@@ -21,7 +21,7 @@ func (s *State) create(op *Op) OpResult {
 	if floor > op.To {
 		declare(s.keys(), op.Key, Gap{From: op.To + 1, To: floor, Cause: CauseRestore, Epoch: op.Epoch})
 	}
-	s.put(op.Key, Record{Floor: floor, Bound: floor, HoleAtFloor: floor > op.To, Moved: true})
+	s.put(op.Key, Record{Floor: floor, Bound: floor, GapAtFloor: floor > op.To, Moved: true})
 	s.created(op.Key, floor)
 	return advanced(0, floor)
 }
@@ -30,5 +30,5 @@ func advanced(from, to terms.Seq) OpResult {
 	if to == from {
 		return OpResult{Floor: to, Bound: to}
 	}
-	return OpResult{Floor: to, Bound: to, HoleFrom: from + 1, HoleTo: to, HoleCause: CauseAdvance}
+	return OpResult{Floor: to, Bound: to, GapFrom: from + 1, GapTo: to, GapCause: CauseAdvance}
 }

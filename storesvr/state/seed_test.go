@@ -12,7 +12,7 @@ func TestCounterImportRecordsGapOnlyAfterRestoreFromBackup(t *testing.T) {
 	issued := func(to terms.Seq) state.Op { return state.Op{Kind: state.OpAdvance, To: to, Issued: true} }
 	ifNone := func(to terms.Seq) state.Op { op := issued(to); op.IfNone = true; return op }
 	ifAbsent := func(to terms.Seq) state.Op { op := ifNone(to); op.IfAbsent = true; return op }
-	reserve := state.Op{Kind: state.OpExtend, Step: 10}
+	reserve := state.Op{Kind: state.OpReserve, Step: 10}
 	whileHeld := state.Op{Kind: state.OpAdvance, Cur: 3, To: 57, Issued: true}
 	for name, c := range map[string]struct {
 		restoreFloor terms.Seq
@@ -27,7 +27,7 @@ func TestCounterImportRecordsGapOnlyAfterRestoreFromBackup(t *testing.T) {
 		"IfNone raises a counter at 0": {ops: []state.Op{ifAbsent(0), ifNone(5), ifNone(9)}, want: 5},
 		"above the restore floor":      {restoreFloor: 100, ops: []state.Op{ifAbsent(500)}, want: 500},
 		"below the restore floor":      {restoreFloor: 100, ops: []state.Op{ifAbsent(57)}, want: 100, gaps: [][2]terms.Seq{{58, 100}}},
-		"retried after a lost reply":   {ops: []state.Op{reserve, whileHeld, whileHeld, {Kind: state.OpReturn, Cur: 3}}, want: 57},
+		"retried after a lost reply":   {ops: []state.Op{reserve, whileHeld, whileHeld, {Kind: state.OpReleaseKey, Cur: 3}}, want: 57},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, key := state.New(state.NewMapKeys()), terms.Key{Space: 1, Hi: 42}

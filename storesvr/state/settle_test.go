@@ -30,7 +30,7 @@ func valueDecreasesDuringSettle(t *testing.T, bugs Bugs) (falls bool) {
 		Register{Node: "a", Addr: "a:1"},
 		Assign{Assignments: []Assignment{{Section: 0, To: 1}}},
 		// The AllocSvr reserves 100 numbers but never issues any of them.
-		Batch{Session: 1, Incarnation: 1, Seq: 1, Ops: []Op{{Kind: OpExtend, Epoch: 1, Key: k, Step: 100}}},
+		Batch{Session: 1, Incarnation: 1, Seq: 1, Ops: []Op{{Kind: OpReserve, Epoch: 1, Key: k, Step: 100}}},
 		Freeze{Move: 1, Part: 1, Range: part, To: "t"},
 		Batch{Session: 1, Incarnation: 1, Seq: 2, Ops: []Op{{Kind: OpVacate, Move: 1, Part: 1}}},
 		Expire{Session: 1, Incarnation: 1},

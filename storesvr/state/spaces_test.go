@@ -16,7 +16,7 @@ func TestAddedKeySpaceIsKnownToAllSetsAndInitiallyOwnedByOne(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	founded := Genesis{Cluster: "c", ClusterID: "i", Set: "a", Sections: 2, Spaces: terms.DefaultSpaces()}
+	bootstrapped := Genesis{Cluster: "c", ClusterID: "i", Set: "a", Sections: 2, Spaces: terms.DefaultSpaces()}
 	a, b := New(NewMapKeys()), New(NewMapKeys())
 	index := uint64(0)
 	apply := func(s *State, want Refusal, c Command) {
@@ -33,9 +33,9 @@ func TestAddedKeySpaceIsKnownToAllSetsAndInitiallyOwnedByOne(t *testing.T) {
 			t.Fatalf("after %T read back as %v, %v: %v", c, m.Spaces(), m.Ranges, err)
 		}
 	}
-	apply(a, OK, founded.OwningAll())
-	founded.Set = "b"
-	apply(b, OK, founded)
+	apply(a, OK, bootstrapped.OwningAll())
+	bootstrapped.Set = "b"
+	apply(b, OK, bootstrapped)
 	if a.ValidKey(key) {
 		t.Fatal("a key of a space that nobody has added")
 	}

@@ -86,8 +86,8 @@ type cell struct {
 	cur, max       terms.Seq
 	closed, wanted bool
 	// The target value of a pending advance, or 0 if there is none.
-	to               terms.Seq
-	holeFrom, holeTo terms.Seq
+	to             terms.Seq
+	gapFrom, gapTo terms.Seq
 }
 
 const (
@@ -202,23 +202,23 @@ func (w *world) serve(n *node, k terms.Key) {
 	}
 	c.wanted = c.wanted || c.max-c.cur < 3
 	c.cur++
-	w.issued(k, c.cur, c.holeFrom, c.holeTo)
-	c.holeFrom, c.holeTo = 0, 0
+	w.issued(k, c.cur, c.gapFrom, c.gapTo)
+	c.gapFrom, c.gapTo = 0, 0
 }
 
 // issued records a newly issued number. It verifies that the number is unique and in order,
 // and that any skipped numbers were reported.
-func (w *world) issued(k terms.Key, n, holeFrom, holeTo terms.Seq) {
+func (w *world) issued(k terms.Key, n, gapFrom, gapTo terms.Seq) {
 	h := w.seen[k]
 	switch {
 	case h.issued[n]:
 		w.violated("key %v: %d issued twice", k, n)
 	case n < h.last:
 		w.violated("key %v: %d issued after %d", k, n, h.last)
-	case holeTo != 0 && holeTo != n-1:
-		w.violated("key %v: %d comes with hole %d..%d, which does not end before it", k, n, holeFrom, holeTo)
-	case n != h.last+1 && (holeTo == 0 || holeFrom > h.last+1):
-		w.violated("key %v: %d after %d, and hole %d..%d does not declare it", k, n, h.last, holeFrom, holeTo)
+	case gapTo != 0 && gapTo != n-1:
+		w.violated("key %v: %d comes with gap %d..%d, which does not end before it", k, n, gapFrom, gapTo)
+	case n != h.last+1 && (gapTo == 0 || gapFrom > h.last+1):
+		w.violated("key %v: %d after %d, and gap %d..%d does not declare it", k, n, h.last, gapFrom, gapTo)
 	case n-h.last-1 > h.excusable:
 		w.violated("key %v: %d after %d loses more than the %d that faults excuse", k, n, h.last, h.excusable)
 	}
@@ -241,10 +241,10 @@ func (w *world) send(n *node) {
 			if c.max == 0 {
 				continue
 			}
-			ops = append(ops, Op{Kind: OpReturn, Epoch: h.epoch, Key: k, Cur: c.cur})
+			ops = append(ops, Op{Kind: OpReleaseKey, Epoch: h.epoch, Key: k, Cur: c.cur})
 		case c.wanted:
 			step := terms.Seq(1 + w.intn(worldStepMax))
-			ops = append(ops, Op{Kind: OpExtend, Epoch: h.epoch, Key: k, Cur: c.cur, Step: step})
+			ops = append(ops, Op{Kind: OpReserve, Epoch: h.epoch, Key: k, Cur: c.cur, Step: step})
 		}
 	}
 	for _, sec := range slices.Sorted(maps.Keys(n.arena.sections)) {
@@ -338,19 +338,19 @@ func (w *world) answered(n *node, b Batch, reply Reply) {
 		case op.Kind == OpAdvance && c != nil && h != nil && h.epoch == op.Epoch && (res.Refusal == OK || res.Refusal == RefusedLower):
 			delete(n.arena.cells, op.Key)
 		case res.Refusal != OK || c == nil || h == nil || h.epoch != op.Epoch:
-		case op.Kind == OpReturn:
+		case op.Kind == OpReleaseKey:
 			if !h.closed && !c.wanted {
 				delete(n.arena.cells, op.Key)
 			}
-		case op.Kind == OpExtend && !h.closed:
+		case op.Kind == OpReserve && !h.closed:
 			if c.closed {
 				c.to = 0
 				c.max = 0
 			}
 			c.cur, c.max = max(c.cur, res.Floor), max(c.max, res.Bound)
 			c.closed, c.wanted = false, false
-			if res.HoleTo == c.cur {
-				c.holeFrom, c.holeTo = res.HoleFrom, res.HoleTo
+			if res.GapTo == c.cur {
+				c.gapFrom, c.gapTo = res.GapFrom, res.GapTo
 			}
 		}
 	}

@@ -18,7 +18,7 @@ func Brief(body any) string {
 	case *seqpb.AllocReply:
 		s := fmt.Sprintf("first=%v", m.First)
 		for _, d := range m.Discontinuities {
-			s += fmt.Sprintf(" hole[%d]=%d..%d", d.Index, d.From, d.To)
+			s += fmt.Sprintf(" gap[%d]=%d..%d", d.Index, d.From, d.To)
 		}
 		for _, f := range m.Failures {
 			s += fmt.Sprintf(" failed[%d]=%s(%s)", f.Index, f.Code, f.Message)
@@ -44,9 +44,9 @@ func Brief(body any) string {
 				break
 			}
 			switch op.Kind {
-			case state.OpExtend:
-				s += fmt.Sprintf(" extend(%s e%d cur=%d step=%d)", op.Key, op.Epoch, op.Cur, op.Step)
-			case state.OpReturn:
+			case state.OpReserve:
+				s += fmt.Sprintf(" reserve(%s e%d cur=%d step=%d)", op.Key, op.Epoch, op.Cur, op.Step)
+			case state.OpReleaseKey:
 				s += fmt.Sprintf(" return(%s e%d cur=%d)", op.Key, op.Epoch, op.Cur)
 			case state.OpRelease:
 				s += fmt.Sprintf(" release(section %d e%d keys=%d)", op.Section, op.Epoch, op.Keys)
@@ -76,7 +76,7 @@ func Brief(body any) string {
 			if i == 8 {
 				break
 			}
-			s += fmt.Sprintf(" (%d floor=%d bound=%d hole=%d..%d)", o.Refusal, o.Floor, o.Bound, o.HoleFrom, o.HoleTo)
+			s += fmt.Sprintf(" (%d floor=%d bound=%d gap=%d..%d)", o.Refusal, o.Floor, o.Bound, o.GapFrom, o.GapTo)
 		}
 		return s
 	case *seqpb.TakeWindowRequest:

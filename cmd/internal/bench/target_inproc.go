@@ -117,7 +117,7 @@ func (a *inprocCaller) alloc(keys []int, into []number) {
 			into[0] = number{err: err, unknown: unknownOutcome(err)}
 			return
 		}
-		into[0] = number{seq: uint64(r.First), gap: r.HoleTo != 0}
+		into[0] = number{seq: uint64(r.First), gap: r.GapTo != 0}
 		return
 	}
 	rep, err := a.p.server.Alloc(context.Background(), a.request(a.p.space.Name, a.p.ks, keys))

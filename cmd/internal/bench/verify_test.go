@@ -47,7 +47,7 @@ func TestVerifierDetectsDuplicatesGapsAndReordering(t *testing.T) {
 			says: "out of order",
 		},
 		{
-			name: "a hole",
+			name: "a gap",
 			bend: func(f *fake) func(int, []int, []number) {
 				return func(call int, keys []int, got []number) {
 					if call == at {
@@ -59,7 +59,7 @@ func TestVerifierDetectsDuplicatesGapsAndReordering(t *testing.T) {
 			says: "gap",
 		},
 		{
-			name: "no hole that was declared",
+			name: "no gap that was declared",
 			bend: func(f *fake) func(int, []int, []number) {
 				return func(call int, keys []int, got []number) {
 					if call == at {
@@ -72,7 +72,7 @@ func TestVerifierDetectsDuplicatesGapsAndReordering(t *testing.T) {
 			partly: 1,
 		},
 		{
-			name: "no hole after an unknown outcome",
+			name: "no gap after an unknown outcome",
 			bend: func(*fake) func(int, []int, []number) {
 				return func(call int, _ []int, got []number) {
 					if call == at {

@@ -85,7 +85,7 @@ func first(all []*Copy, wanted func(*Copy) bool) *Copy {
 	return nil
 }
 
-// AsOf returns the time up to which the copy covers all issued numbers. A recovery raises all
+// AsOf returns the time up to which the copy covers all issued numbers. A recovery advances all
 // counters, so that is the time of the last recovery if it is later than the data.
 func (c *Copy) AsOf() time.Time {
 	if times := c.Meta.Recovery.Restores; len(times) > 0 && time.UnixMilli(slices.Max(times)).After(c.Made) {
@@ -102,5 +102,5 @@ func (c *Copy) wasOpen() bool { return c.Meta.Closed == "" }
 // Progress places the copy in the history of its Set.
 func (c *Copy) Progress() status.Progress {
 	g := &c.Meta.Genesis
-	return status.ProgressOf(g.ClusterID, g.Founding, c.Untouched, c.Applied)
+	return status.ProgressOf(g.ClusterID, g.BootstrapID, c.Untouched, c.Applied)
 }

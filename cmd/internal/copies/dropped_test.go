@@ -84,7 +84,7 @@ func TestCopyWithADropNeverStandsInForTheSpace(t *testing.T) {
 	})
 	t.Run("a recovery has brought the space back", func(t *testing.T) {
 		server, back := buckettest.StartMemory(t), withTrial(t, "a")
-		back.Genesis.Founding = status.Successor(back.Genesis.Founding, start)
+		back.Genesis.BootstrapID = status.Successor(back.Genesis.BootstrapID, start)
 		back.SkipDirectoryVersions()
 		upload(server, withoutTrial(t, "a"), 1)
 		upload(server, back, 2)
@@ -135,7 +135,7 @@ func TestLiveSpaceOfTheTargetIsDroppedUnlessItIsUsedInItsOwnRight(t *testing.T) 
 
 func TestNameStaysDroppedIfTheBaseNeverKnewIt(t *testing.T) {
 	server, recovered := buckettest.StartMemory(t), backuptest.New("prod", "a")
-	recovered.Genesis.Founding = status.Successor(recovered.Genesis.Founding, start)
+	recovered.Genesis.BootstrapID = status.Successor(recovered.Genesis.BootstrapID, start)
 	recovered.SkipDirectoryVersions()
 	upload(server, withoutTrial(t, "a"), 1)
 	upload(server, recovered, 2)
@@ -226,7 +226,7 @@ func TestSpaceThatIsLiveAfterTheDropIsNotDroppedAgain(t *testing.T) {
 func TestSecondDropOfARevivedSpaceHolds(t *testing.T) {
 	server, revived, again := buckettest.StartMemory(t), withTrial(t, "a"), withoutTrial(t, "a")
 	for _, s := range []*backuptest.Set{revived, again} {
-		s.Genesis.Founding = "000000000000001-x~" + s.Genesis.Founding
+		s.Genesis.BootstrapID = "000000000000001-x~" + s.Genesis.BootstrapID
 		s.SkipDirectoryVersions()
 	}
 	upload(server, withoutTrial(t, "a"), 1)

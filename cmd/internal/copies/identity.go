@@ -211,7 +211,7 @@ func (p *Plan) LosesLogins() *Copy {
 
 // concerns reports whether a copy may hold numbers that the target has issued. A cluster of the same name
 // may: it can be a restore that recorded no lineage, or a start at 1 by mistake. Its counters are
-// loaded, because raising a counter never repeats a number.
+// loaded, because advancing a counter never repeats a number.
 func (p *Plan) concerns(c, anchor *Copy) bool {
 	return c.Meta == nil || p.Owns(c) || c.Meta.Genesis.Cluster == anchor.Meta.Genesis.Cluster
 }

@@ -23,7 +23,7 @@ func (c *Copy) sameLog(old *Copy) bool {
 		return false
 	}
 	sameCluster := old.Meta == nil || old.ID() == c.ID() // Without metadata, the bootstrap ID must suffice.
-	sameBootstrap := c.Set == old.Set && old.Covers.BootstrapID == c.Meta.Genesis.Founding
+	sameBootstrap := c.Set == old.Set && old.Covers.BootstrapID == c.Meta.Genesis.BootstrapID
 	noRestoreBetween := old.Covers.Floor == c.Untouched // Every restore and reopen raises it.
 	return sameCluster && sameBootstrap && noRestoreBetween && c.wasOpen()
 }

@@ -108,7 +108,7 @@ func (m *merger) mergeMeta(settings *state.Meta, all []*Copy) {
 			highest = i
 		}
 		meta.Untouched = max(meta.Untouched, c.withMissed(c.Untouched))
-		meta.Raised = max(meta.Raised, c.withMissed(c.Meta.Raised))
+		meta.Margins = max(meta.Margins, c.withMissed(c.Meta.Margins))
 		meta.Recovery.Restores = slices.Concat(meta.Recovery.Restores, c.Meta.Recovery.Restores)
 		if c.Progress().Related(all[0].Progress()) {
 			m.raiseVersionsTo(c)
@@ -241,8 +241,8 @@ func (m *merger) maximum(key terms.Key) (n counter, ok bool) {
 }
 
 func (m *merger) record(n counter) state.Record {
-	rec := state.Record{Floor: n.issued, Bound: n.most, Raised: m.Meta.Raised}
-	rec.HoleAtFloor = len(n.gaps) > 0 && n.gaps[len(n.gaps)-1].To == n.issued
+	rec := state.Record{Floor: n.issued, Bound: n.most, Margins: m.Meta.Margins}
+	rec.GapAtFloor = len(n.gaps) > 0 && n.gaps[len(n.gaps)-1].To == n.issued
 	if rec.Bound > rec.Floor {
 		rec.Epoch = 1 // a reserved range needs an epoch, and a recovery ends this one
 	}

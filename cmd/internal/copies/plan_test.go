@@ -117,7 +117,7 @@ func TestMergeRaisesVersionsOverAllCopies(t *testing.T) {
 	server, before, recovered := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "a")
 	before.Applied, before.RouteVersion, before.NextSession, before.Sections[1].Epoch = 90, 90, 90, 90
 	before.Directory.Map.Version, before.Published.Map.Version = 90, 90
-	recovered.Genesis.Founding = status.Successor(before.Genesis.Founding, start)
+	recovered.Genesis.BootstrapID = status.Successor(before.Genesis.BootstrapID, start)
 	upload(server, before, 1)
 	newest := upload(server, recovered, 2)
 	p, source := mergeForRecovery(t, server.URL)

@@ -71,7 +71,7 @@ type Tally struct {
 }
 
 // Compare sets the Tally of the keys for which restored returns true. If ahead is not nil, Compare calls it
-// for each of those keys whose counter the table raises.
+// for each of those keys whose counter the table advances.
 func (t *Table) Compare(
 	ctx context.Context, all []*Copy, restored func(terms.Key) bool, ahead func(terms.Key, terms.Seq) error,
 ) error {

@@ -70,8 +70,8 @@ func requestIDs(texts []string, keys int) (ids [][16]byte, err error) {
 
 func noteOf(j *answers.Allocated) string {
 	var notes []string
-	if j.Hole != nil {
-		notes = append(notes, fmt.Sprintf("%d to %d may never have been issued", j.Hole.From, j.Hole.To))
+	if j.Skipped != nil {
+		notes = append(notes, fmt.Sprintf("%d to %d may never have been issued", j.Skipped.From, j.Skipped.To))
 	}
 	if j.Replayed {
 		notes = append(notes, "replayed")

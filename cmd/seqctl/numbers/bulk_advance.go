@@ -16,7 +16,7 @@ import (
 // ImportJSON is the JSON summary of an import: how many counters had each outcome.
 type ImportJSON struct {
 	Imported  uint64 `json:"imported"`
-	Raised    uint64 `json:"raised"`
+	Advanced  uint64 `json:"raised"`
 	Unchanged uint64 `json:"unchanged"`
 	Rejected  uint64 `json:"rejected"`
 }
@@ -24,7 +24,7 @@ type ImportJSON struct {
 func (j *ImportJSON) count(r *client.Advanced) {
 	j.Imported++
 	if r.Raised() {
-		j.Raised++
+		j.Advanced++
 	} else {
 		j.Unchanged++
 	}
@@ -40,9 +40,9 @@ const (
 	reportedRejectionsMax = 10
 )
 
-// Raiser advances large numbers of counters in concurrent batches. It never lowers a counter, so an
+// Advancer advances large numbers of counters in concurrent batches. It never lowers a counter, so an
 // interrupted run can safely be repeated.
-type Raiser struct {
+type Advancer struct {
 	*app.App
 	Cl  *client.Client
 	bar *app.Progress
@@ -63,12 +63,12 @@ type Raiser struct {
 	err error
 }
 
-func NewRaiser(a *app.App, cl *client.Client, what string, dry bool) *Raiser {
-	return &Raiser{App: a, Cl: cl, bar: app.NewProgress(a, what, "keys"), dry: dry, slots: make(chan struct{}, advanceBatchesInFlight)}
+func NewAdvancer(a *app.App, cl *client.Client, what string, dry bool) *Advancer {
+	return &Advancer{App: a, Cl: cl, bar: app.NewProgress(a, what, "keys"), dry: dry, slots: make(chan struct{}, advanceBatchesInFlight)}
 }
 
 // Add queues one advance. It returns an error once any batch has failed.
-func (r *Raiser) Add(ctx context.Context, t client.Target) error {
+func (r *Advancer) Add(ctx context.Context, t client.Target) error {
 	if r.batch = append(r.batch, t); len(r.batch) < advanceBatchSize {
 		return nil
 	}
@@ -77,7 +77,7 @@ func (r *Raiser) Add(ctx context.Context, t client.Target) error {
 
 // AddSteps queues several advances of one key. They are applied in order, and count as one counter
 // in the totals.
-func (r *Raiser) AddSteps(ctx context.Context, steps []client.Target) error {
+func (r *Advancer) AddSteps(ctx context.Context, steps []client.Target) error {
 	last := len(steps) - 1
 	for round, step := range steps[:last] {
 		if round == len(r.earlier) {
@@ -88,7 +88,7 @@ func (r *Raiser) AddSteps(ctx context.Context, steps []client.Target) error {
 	return r.Add(ctx, steps[last])
 }
 
-func (r *Raiser) send(ctx context.Context) error {
+func (r *Advancer) send(ctx context.Context) error {
 	batch, earlier := r.batch, r.earlier
 	r.earlier = nil
 	r.batch = make([]client.Target, 0, advanceBatchSize)
@@ -111,13 +111,13 @@ func (r *Raiser) send(ctx context.Context) error {
 	return nil
 }
 
-func (r *Raiser) failure() error {
+func (r *Advancer) failure() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.err
 }
 
-func (r *Raiser) runBatch(ctx context.Context, earlier [][]client.Target, batch []client.Target) {
+func (r *Advancer) runBatch(ctx context.Context, earlier [][]client.Target, batch []client.Target) {
 	ctx, cancel := context.WithTimeout(ctx, max(advanceBatchTimeout, r.Timeout))
 	defer cancel()
 	var results []client.Advanced
@@ -151,7 +151,7 @@ func (r *Raiser) runBatch(ctx context.Context, earlier [][]client.Target, batch 
 	r.bar.Draw(r.Imported+r.Rejected, r.Total)
 }
 
-func (r *Raiser) advance(ctx context.Context, earlier [][]client.Target, batch []client.Target) ([]client.Advanced, error) {
+func (r *Advancer) advance(ctx context.Context, earlier [][]client.Target, batch []client.Target) ([]client.Advanced, error) {
 	for _, round := range earlier {
 		if _, err := r.Cl.AdvanceMany(ctx, round); err != nil {
 			return nil, err
@@ -161,7 +161,7 @@ func (r *Raiser) advance(ctx context.Context, earlier [][]client.Target, batch [
 }
 
 // preview returns the results that advancing the batch would have, without changing any counter.
-func (r *Raiser) preview(ctx context.Context, batch []client.Target) ([]client.Advanced, error) {
+func (r *Advancer) preview(ctx context.Context, batch []client.Target) ([]client.Advanced, error) {
 	keys := make([]client.Key, len(batch))
 	for i := range batch {
 		keys[i] = batch[i].Key
@@ -191,9 +191,9 @@ func (r *Raiser) preview(ctx context.Context, batch []client.Target) ([]client.A
 }
 
 // previewRefused fetches the values of keys that servers refuse to read during a migration from
-// Redis, and of fingerprints. A request to raise a counter to 0 is allowed,
+// Redis, and of fingerprints. A request to advance a counter to 0 is allowed,
 // changes nothing and returns the value.
-func (r *Raiser) previewRefused(ctx context.Context, batch []client.Target, out []client.Advanced) error {
+func (r *Advancer) previewRefused(ctx context.Context, batch []client.Target, out []client.Advanced) error {
 	var refused []int
 	var probes []client.Target
 	for i := range out {
@@ -216,13 +216,13 @@ func (r *Raiser) previewRefused(ctx context.Context, batch []client.Target, out 
 	return nil
 }
 
-func (r *Raiser) reject(why error) {
+func (r *Advancer) reject(why error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.rejectedLocked(why)
 }
 
-func (r *Raiser) rejectedLocked(why error) {
+func (r *Advancer) rejectedLocked(why error) {
 	switch r.Rejected++; {
 	case r.Rejected <= reportedRejectionsMax:
 		cli.Print(r.App.Err, fmt.Errorf("rejected: %w", why))
@@ -232,7 +232,7 @@ func (r *Raiser) rejectedLocked(why error) {
 }
 
 // End sends the last batch, waits for all batches, and returns the totals.
-func (r *Raiser) End(ctx context.Context) (ImportJSON, error) {
+func (r *Advancer) End(ctx context.Context) (ImportJSON, error) {
 	err := r.send(ctx)
 	r.calls.Wait()
 	r.bar.End()

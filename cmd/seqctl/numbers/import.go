@@ -36,7 +36,7 @@ type importing struct {
 	// flags tells the options that the user has given from their defaults.
 	flags *pflag.FlagSet
 
-	raiser              *Raiser
+	advancer            *Advancer
 	firstRejection      error
 	warnedOfFingerprint bool
 	spool               spool.Spool
@@ -170,7 +170,7 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 		return errors.New("nothing was imported: segment generators count in a space of names, conv by default: name one with --space, and omit --db")
 	}
 	im.known = cl.Routes().Spaces
-	im.raiser = NewRaiser(im.App, cl, "import", im.dry)
+	im.advancer = NewAdvancer(im.App, cl, "import", im.dry)
 	defer im.spool.Close()
 	description, err := read(ctx, func(row counterfile.Row) error { return cmp.Or(ctx.Err(), im.add(row)) })
 	if ctx.Err() != nil { // after Ctrl-C, piped input may be truncated even if the read succeeded
@@ -194,7 +194,7 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 		err = im.checkRoom(ctx)
 	}
 	if err != nil {
-		im.AsJSON(importSummary{ImportJSON: im.raiser.ImportJSON})
+		im.AsJSON(importSummary{ImportJSON: im.advancer.ImportJSON})
 		return fmt.Errorf("nothing was imported: %w", app.OneLine(err))
 	}
 	im.warnOfCutover(ctx)
@@ -289,7 +289,7 @@ func (im *importing) reject(row counterfile.Row, why error) {
 		why = fmt.Errorf("line %d: %w", row.Line, why)
 	}
 	im.firstRejection = cmp.Or(im.firstRejection, why)
-	im.raiser.reject(why)
+	im.advancer.reject(why)
 }
 
 func (im *importing) describe(source string) {
@@ -316,7 +316,7 @@ func (im *importing) describe(source string) {
 // checkInput refuses a file with invalid rows, since they suggest that the others were misread too.
 // It then checks the repeated keys.
 func (im *importing) checkInput() error {
-	switch rejected := im.raiser.Rejected; {
+	switch rejected := im.advancer.Rejected; {
 	case im.spool.Count == 0:
 		return cmp.Or(im.firstRejection, errors.New("no counter was found"))
 	case rejected > 0 && !im.fromRedis() && !im.skipInvalid:
@@ -344,27 +344,27 @@ func (im *importing) eachTarget(visit func(client.Target) error) error {
 }
 
 func (im *importing) write(ctx context.Context) error {
-	im.raiser.Total = im.spool.Count - im.repeated + im.raiser.Rejected
+	im.advancer.Total = im.spool.Count - im.repeated + im.advancer.Rejected
 	var highest int64
 	for _, s := range im.spaces {
 		highest = max(highest, s.largest.Number)
 	}
-	im.raiser.Job = jumps.NewJob(jumps.Import, fmt.Sprintf("%d counters, up to %d", im.spool.Count-im.repeated, highest))
+	im.advancer.Job = jumps.NewJob(jumps.Import, fmt.Sprintf("%d counters, up to %d", im.spool.Count-im.repeated, highest))
 	lacksRoom, stopWatching := im.watchRoom(ctx)
 	err := im.eachTarget(func(t client.Target) error {
 		if full := lacksRoom.Load(); full != nil {
 			return *full
 		}
-		return im.raiser.Add(ctx, t)
+		return im.advancer.Add(ctx, t)
 	})
 	stopWatching()
-	j, endErr := im.raiser.End(ctx)
+	j, endErr := im.advancer.End(ctx)
 	if !im.AsJSON(importSummary{ImportJSON: j, Repeated: im.repeated}) {
 		verb := "raised"
 		if im.dry {
 			verb = "would be raised"
 		}
-		fmt.Fprintf(&im.Out, "%d counters: %d %s, %d unchanged; %d rejected", j.Imported, j.Raised, verb, j.Unchanged, j.Rejected)
+		fmt.Fprintf(&im.Out, "%d counters: %d %s, %d unchanged; %d rejected", j.Imported, j.Advanced, verb, j.Unchanged, j.Rejected)
 		if im.repeated > 0 {
 			fmt.Fprintf(&im.Out, "; repeated keys: %d rows merged, keeping the highest number", im.repeated)
 		}

@@ -24,7 +24,7 @@ func (im *importing) checkJumps(ctx context.Context) error {
 	if !needed || im.force || im.skipInvalid {
 		return nil
 	}
-	trial := NewRaiser(im.App, im.raiser.Cl, "check", true)
+	trial := NewAdvancer(im.App, im.advancer.Cl, "check", true)
 	err := im.eachTarget(func(t client.Target) error {
 		if !mayExceed(t.Key.Space(), t.To) {
 			return nil
@@ -35,6 +35,6 @@ func (im *importing) checkJumps(ctx context.Context) error {
 	if err = cmp.Or(err, endErr); err != nil || found.Rejected == 0 {
 		return err
 	}
-	im.raiser.Rejected += found.Rejected
+	im.advancer.Rejected += found.Rejected
 	return fmt.Errorf("%d rejected by max_jump, of %d counters: --force imports all, and --skip-invalid the others", found.Rejected, im.spool.Count-im.repeated)
 }

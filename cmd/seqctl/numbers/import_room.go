@@ -59,7 +59,7 @@ func (im *importing) checkRoom(ctx context.Context) error {
 }
 
 func (im *importing) countPerSet(total uint64) (map[string]uint64, error) {
-	counts, routes := map[string]uint64{}, im.raiser.Cl.Routes()
+	counts, routes := map[string]uint64{}, im.advancer.Cl.Routes()
 	if len(routes.Map.Sets) == 1 {
 		return map[string]uint64{routes.Map.Sets[0]: total}, nil
 	}

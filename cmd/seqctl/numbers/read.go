@@ -49,9 +49,9 @@ func missingNote(d *answers.Difference) string {
 		return fmt.Sprintf("ahead by %d: such numbers were never issued", d.Ahead)
 	case d.Unused:
 		return "no known use: the key starts above the gap of a restore"
-	case d.InHoles > 0:
-		return fmt.Sprintf("%d of them in gaps, which may contain issued numbers: the count is not exact", d.InHoles)
-	case d.InHoles < 0:
+	case d.InGaps > 0:
+		return fmt.Sprintf("%d of them in gaps, which may contain issued numbers: the count is not exact", d.InGaps)
+	case d.InGaps < 0:
 		return "the stores could not say how many of them are in gaps"
 	}
 	return ""

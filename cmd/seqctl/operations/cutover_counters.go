@@ -24,7 +24,7 @@ func (c clusterCounters) Spaces(context.Context) ([]terms.Space, error) {
 	return c.Routes().Spaces, nil
 }
 
-// Current reads counters with a request to raise them to 0, which changes nothing. Servers refuse
+// Current reads counters with a request to advance them to 0, which changes nothing. Servers refuse
 // ordinary reads during a migration from Redis.
 func (c clusterCounters) Current(ctx context.Context, items []*dispatch.Item) error {
 	return c.Advance(ctx, items)

@@ -32,7 +32,7 @@ func spaceSetCommand(a *app.App) *cobra.Command {
 With --exact, the command returns once all reserved ranges have been released. If it
 is interrupted the switch goes on; run it again to wait for the end.
 
-With --max-jump, no operation may raise a counter by more than N, in any protocol.
+With --max-jump, no operation may advance a counter by more than N, in any protocol.
 An operator can override that with advance --force and import --force.
 
 With --snowflake-workers, the generators that count in this space use only these
@@ -50,7 +50,7 @@ workers. Give disjoint ranges to clusters whose IDs must not collide.`,
 		RunE: s.run,
 	}
 	cmd.Flags().BoolVar(&s.exact, "exact", false, "commit each allocation (true), or serve from reserved ranges (false)")
-	cmd.Flags().Uint64Var(&s.maxJump, "max-jump", 0, "the most by which one operation may raise a counter; 0 for no limit")
+	cmd.Flags().Uint64Var(&s.maxJump, "max-jump", 0, "the most by which one operation may advance a counter; 0 for no limit")
 	cmd.Flags().StringVar(&s.workers, "snowflake-workers", "0-1023", "the Snowflake workers that generators may use, in blocks of 64")
 	return cmd
 }

@@ -214,7 +214,7 @@ func printSteps(a *app.App, s *answers.Set) {
 				at = len(lines)
 				lines = append(lines, &line{Steps: st})
 			} else {
-				lines[at].Raises += st.Raises
+				lines[at].Reservations += st.Reservations
 				lines[at].Numbers += st.Numbers
 			}
 			lines[at].nodes++
@@ -234,10 +234,10 @@ func printSteps(a *app.App, s *answers.Set) {
 			policy = "none (exact)"
 		}
 		mean := "-"
-		if l.Raises > 0 {
-			mean = fmt.Sprintf("%.0f", float64(l.Numbers)/float64(l.Raises))
+		if l.Reservations > 0 {
+			mean = fmt.Sprintf("%.0f", float64(l.Numbers)/float64(l.Reservations))
 		}
-		t.Row(l.Space, policy, l.nodes, l.Raises, mean)
+		t.Row(l.Space, policy, l.nodes, l.Reservations, mean)
 	}
 	if len(lines) > 0 {
 		fmt.Fprintln(&a.Out)

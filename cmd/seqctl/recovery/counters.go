@@ -25,8 +25,8 @@ func (r *restoring) advanceAll(ctx context.Context) error {
 	defer cl.Close()
 	job := jumps.NewJob(jumps.Restore, fmt.Sprintf("%d counters as of %s, with a margin of %d%s",
 		r.Keys, r.made.Format(time.RFC3339), r.Margin, r.counters.Exception()))
-	advance := func(what string, total uint64, queue func(*numbers.Raiser) error) (numbers.ImportJSON, error) {
-		to := numbers.NewRaiser(r.App, cl, what, false)
+	advance := func(what string, total uint64, queue func(*numbers.Advancer) error) (numbers.ImportJSON, error) {
+		to := numbers.NewAdvancer(r.App, cl, what, false)
 		to.Total, to.Job = total, job
 		err := queue(to)
 		counts, endErr := to.End(ctx)
@@ -35,7 +35,7 @@ func (r *restoring) advanceAll(ctx context.Context) error {
 		}
 		return counts, err
 	}
-	r.ImportJSON, err = advance("restore", r.Keys, func(to *numbers.Raiser) error {
+	r.ImportJSON, err = advance("restore", r.Keys, func(to *numbers.Advancer) error {
 		for _, file := range r.files {
 			if err := r.advanceFromFile(ctx, to, file); err != nil {
 				return err
@@ -46,11 +46,11 @@ func (r *restoring) advanceAll(ctx context.Context) error {
 	if err != nil || len(r.counters.Spaces()) == 0 {
 		return err
 	}
-	_, err = advance("counters", r.tableRows, func(to *numbers.Raiser) error { return r.advanceFromTables(ctx, to) })
+	_, err = advance("counters", r.tableRows, func(to *numbers.Advancer) error { return r.advanceFromTables(ctx, to) })
 	return err
 }
 
-func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, file *copies.Copy) error {
+func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Advancer, file *copies.Copy) error {
 	fence := file.Meta.CutoverFence()
 	f, err := file.Open(ctx)
 	if err != nil {

@@ -25,8 +25,8 @@ import (
 type reopenJSON struct {
 	Set    string `json:"set"`
 	Margin int64  `json:"margin"`
-	// Raised is the total amount by which the counters were advanced.
-	Raised uint64 `json:"raised"`
+	// Margins is the total amount by which the counters were advanced.
+	Margins uint64 `json:"raised"`
 }
 
 func ReopenCommand(a *app.App) *cobra.Command {
@@ -142,7 +142,7 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 		if err != nil {
 			return fmt.Errorf("set %s was not opened: %w", s.Name, app.OneLine(err))
 		}
-		if !a.AsJSON(reopenJSON{Set: s.Name, Margin: int64(rep.Margin), Raised: rep.Raised}) {
+		if !a.AsJSON(reopenJSON{Set: s.Name, Margin: int64(rep.Margin), Margins: rep.Raised}) {
 			fmt.Fprintf(&a.Out, "%s is open, every counter %d higher\n", s.Name, rep.Margin)
 		}
 	}

@@ -17,7 +17,7 @@ func (r *restoring) reopens() bool {
 }
 
 // carryEarlier increases the safety margin if the same backup was restored before. Each earlier
-// restore raised the counters, so this one must add those margins too or numbers would repeat.
+// restore advanced the counters, so this one must add those margins too or numbers would repeat.
 func (r *restoring) carryEarlier(paths []string) (err error) {
 	if r.journal, err = restores.ReadJournal(paths); err != nil {
 		return err
@@ -28,7 +28,7 @@ func (r *restoring) carryEarlier(paths []string) (err error) {
 	}
 	for _, e := range r.journal.MissedBy(summaries) {
 		if e.TargetID == r.clusterID && !r.reopens() {
-			continue // that restore already raised this cluster's counters
+			continue // that restore already advanced this cluster's counters
 		}
 		if e.Margin > int64(terms.MaxSeq)-r.Margin {
 			return fmt.Errorf("the margins in the restore journal and this one exceed the largest number: "+
@@ -47,8 +47,8 @@ func (r *restoring) announceEarlier() {
 		"can repeat: for each one, run this command again with --close before writers return\n", strings.Join(r.journal.Paths, ", "))
 }
 
-// closedFoundings returns the bootstrap IDs of the closed Sets. A Set that is lost again gets another.
-func (r *restoring) closedFoundings() (ids []string) {
+// closedBootstrapIDs returns the bootstrap IDs of the closed Sets. A Set that is lost again gets another.
+func (r *restoring) closedBootstrapIDs() (ids []string) {
 	for i := range r.sets {
 		if s := &r.sets[i]; s.Closed != "" {
 			ids = append(ids, s.Said.Founding)

@@ -220,7 +220,7 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 		return nil
 	}
 	fmt.Fprintf(&r.Out, "%d counters advanced, %d were already higher; margin %d%s\n",
-		r.Raised, r.Unchanged, r.Margin, r.counters.Exception())
+		r.Advanced, r.Unchanged, r.Margin, r.counters.Exception())
 	if len(r.Reopened) > 0 {
 		fmt.Fprintf(&r.Out, "open again: %s\n", brief.Names(r.Reopened))
 	}
@@ -334,7 +334,7 @@ func (r *restoring) closeAll(ctx context.Context) error {
 func (r *restoring) openAll(ctx context.Context) error {
 	now := latestClock(r.sets)
 	// The restore must be on record before the cluster can issue numbers.
-	if err := r.record(now, r.closedFoundings()); err != nil {
+	if err := r.record(now, r.closedBootstrapIDs()); err != nil {
 		return r.incomplete(ctx, err)
 	}
 	fmt.Fprintln(r.Err, "the counters are advanced, and the restore is recorded")
@@ -363,7 +363,7 @@ func (r *restoring) openAll(ctx context.Context) error {
 		}
 		if int64(rep.Margin) > r.Margin {
 			r.Margin = int64(rep.Margin)
-			_ = r.record(now, r.closedFoundings()) // The last write reports a failure that lasts.
+			_ = r.record(now, r.closedBootstrapIDs()) // The last write reports a failure that lasts.
 		}
 		r.Reopened = append(r.Reopened, s.Name)
 	}

@@ -37,7 +37,7 @@ func (r *restoring) checkSetsTakeTables() error {
 	}
 	if !r.reopens() {
 		return errors.New("--counters needs a Set that waits for a restore, but all Sets are open: nothing was changed: " +
-			"if this restore has finished already, nothing is left to do; to raise counters from a file, use seqctl import")
+			"if this restore has finished already, nothing is left to do; to advance counters from a file, use seqctl import")
 	}
 	return nil
 }
@@ -74,7 +74,7 @@ func (r *restoring) compareTables(ctx context.Context, routes *client.Table) err
 		r.Counters[t.Space.Name] = t.Tally
 		r.tableRows += t.Tally.New + t.Tally.Ahead
 	}
-	served := r.journal.Served(settings.Genesis.Cluster, r.clusterID, r.changed, r.closedFoundings())
+	served := r.journal.Served(settings.Genesis.Cluster, r.clusterID, r.changed, r.closedBootstrapIDs())
 	return r.counters.Check(r.Err, terms.Seq(r.assumed.Margin), terms.Seq(r.carried), served)
 }
 
@@ -94,7 +94,7 @@ func (r *restoring) isRestored(routes *client.Table, t *copies.Table) func(terms
 }
 
 // advanceFromTables follows the backups, so that the keys keep the gaps that those record.
-func (r *restoring) advanceFromTables(ctx context.Context, to *numbers.Raiser) error {
+func (r *restoring) advanceFromTables(ctx context.Context, to *numbers.Advancer) error {
 	routes := to.Cl.Routes()
 	for _, t := range r.counters.Tables() {
 		space, known := routes.Space(t.Space.Name)

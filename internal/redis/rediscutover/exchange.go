@@ -32,10 +32,10 @@ const (
 	// Count adds Key.Arg to the counter in Redis. If this cluster has taken over allocation, Count
 	// adds nothing: the caller must allocate from the cluster and call Marks.Confirm.
 	Count Op = "count"
-	// Raise advances the counter to Key.Arg. Seed is the same, but applies only to a key that does
+	// Advance advances the counter to Key.Arg. Seed is the same, but applies only to a key that does
 	// not exist yet in Redis or in this cluster.
-	Raise Op = "raise"
-	Seed  Op = "seed"
+	Advance Op = "raise"
+	Seed    Op = "seed"
 	// Follow completes the key's handover between Redis and this cluster, without allocating.
 	Follow Op = "follow"
 )

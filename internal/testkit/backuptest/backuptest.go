@@ -32,7 +32,7 @@ const Room = "room"
 // New returns the first Set of a new cluster.
 func New(cluster, id string) *Set {
 	st := state.New(nil)
-	g := state.Genesis{Cluster: cluster, ClusterID: id, Set: "s1", Founding: id + "-s1", Sections: 4, Spaces: terms.DefaultSpaces()}
+	g := state.Genesis{Cluster: cluster, ClusterID: id, Set: "s1", BootstrapID: id + "-s1", Sections: 4, Spaces: terms.DefaultSpaces()}
 	st.Apply(1, g.OwningAll())
 	st.Apply(2, state.SetVersion{Version: state.MaxVersion})
 	return &Set{Meta: st.Meta, Applied: 2, UIDs: map[uint64]terms.Seq{}, Rooms: map[string]terms.Seq{}}
@@ -76,7 +76,7 @@ func (s store) Each(emit func(terms.Key, state.Record, []state.Gap) error) error
 	for _, uid := range slices.Sorted(maps.Keys(s.set.UIDs)) {
 		key, err := s.set.Spaces()[0].UID(uid)
 		if n := s.set.UIDs[uid]; err == nil {
-			err = emit(key, state.Record{Floor: n, Bound: n, Raised: s.set.Raised}, nil)
+			err = emit(key, state.Record{Floor: n, Bound: n, Margins: s.set.Margins}, nil)
 		}
 		if err != nil {
 			return err
@@ -86,7 +86,7 @@ func (s store) Each(emit func(terms.Key, state.Record, []state.Gap) error) error
 		if n, ok := s.set.Rooms[space.Name]; ok {
 			key, err := space.NameKey(Room)
 			if err == nil {
-				err = emit(key, state.Record{Floor: n, Bound: n, Raised: s.set.Raised}, nil)
+				err = emit(key, state.Record{Floor: n, Bound: n, Margins: s.set.Margins}, nil)
 			}
 			if err != nil {
 				return err

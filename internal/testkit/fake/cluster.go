@@ -40,8 +40,8 @@ type Cluster struct {
 	Restores router.Restores
 
 	Counters map[string]uint64
-	// Holes maps a key to the gap (range of skipped numbers) that its next allocation will report.
-	Holes       map[string]*seqpb.Gap
+	// NextGap maps a key to the gap (range of skipped numbers) that its next allocation will report.
+	NextGap     map[string]*seqpb.Gap
 	Gaps        map[string][]*seqpb.Gap
 	byRequestID map[string]allocation
 
@@ -75,7 +75,7 @@ func New(name string, sections int) *Cluster {
 	return &Cluster{
 		Name: name, ID: name, Set: "s1", Map: sets.Single("s1", terms.DefaultSpaces()), Spaces: terms.DefaultSpaces(),
 		Sections: make([]router.Section, sections), Version: 1,
-		Counters: map[string]uint64{}, Holes: map[string]*seqpb.Gap{}, Gaps: map[string][]*seqpb.Gap{}, byRequestID: map[string]allocation{},
+		Counters: map[string]uint64{}, NextGap: map[string]*seqpb.Gap{}, Gaps: map[string][]*seqpb.Gap{}, byRequestID: map[string]allocation{},
 		hub: router.NewHub(nil), changed: make(chan struct{}),
 	}
 }

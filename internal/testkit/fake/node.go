@@ -110,17 +110,17 @@ func (n *Node) allocate(rep *seqpb.AllocReply, i uint32, key string, count uint3
 			return nil
 		}
 	}
-	last, hole := c.Counters[key], c.Holes[key]
-	if hole != nil {
-		last = hole.To
+	last, gap := c.Counters[key], c.NextGap[key]
+	if gap != nil {
+		last = gap.To
 	}
 	if count == 0 || uint64(terms.MaxSeq)-last < uint64(count) {
 		return &seqpb.Failure{Code: seqpb.Code_CODE_EXHAUSTED, Message: fmt.Sprintf("cannot allocate %d numbers after %d", count, last)}
 	}
-	if hole != nil {
-		rep.Discontinuities = append(rep.Discontinuities, &seqpb.Discontinuity{Index: i, From: hole.From, To: hole.To})
-		c.Gaps[key] = append(c.Gaps[key], hole)
-		delete(c.Holes, key)
+	if gap != nil {
+		rep.Discontinuities = append(rep.Discontinuities, &seqpb.Discontinuity{Index: i, From: gap.From, To: gap.To})
+		c.Gaps[key] = append(c.Gaps[key], gap)
+		delete(c.NextGap, key)
 	}
 	rep.First[i] = last + 1
 	c.Counters[key] = last + uint64(count)

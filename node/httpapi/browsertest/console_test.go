@@ -191,7 +191,7 @@ func TestChatDemoDoesNotWaitForNumbersSkippedAfterMachineLoss(t *testing.T) {
 	p.sees("#phone1 .chat", "skipped")
 	p.sees("#phone1 header", "complete")
 	p.click("#same a")
-	p.sees("#holes", "machine")
+	p.sees("#gaps", "machine")
 	p.do(chromedp.Navigate(cluster.address + "#overview"))
 	p.sees("#events", "was lost")
 }
@@ -312,7 +312,7 @@ func TestConsoleRendersEventLogWhenLongOrEmptyOrOffline(t *testing.T) {
 
 func TestConsoleShowsNewCounterValueWithoutReload(t *testing.T) {
 	p := open(t, "#key/conv/live")
-	p.sees("#holes", "no number yet")
+	p.sees("#gaps", "no number yet")
 	p.do(chromedp.Evaluate(`void fetch("/v1/alloc", {method: "POST", body: '{"space":"conv","key":"live","n":7}'})`, nil))
 	p.sees("#big", "7")
 	p.sees("#facts", "served by")

@@ -25,7 +25,7 @@ func TestKeyScreenShowsTheNumberAfterALoginAndAfterItExpires(t *testing.T) {
 	token := d.seqctl(t, "", "user", "add", "ann", "--role", "admin")
 	p := d.open(t, "#key/conv/room")
 	p.sees("#login p", "needs a login")
-	p.holds(`document.querySelector("#pulse").textContent !== "Live" && !document.querySelector("#holes").textContent`)
+	p.holds(`document.querySelector("#pulse").textContent !== "Live" && !document.querySelector("#gaps").textContent`)
 	p.logIn(token)
 	p.showsOnly("30")
 	p.sees("#pulse", "Live")
@@ -52,7 +52,7 @@ func TestKeyScreenIsNotLiveWhileTheKeyIsUnavailable(t *testing.T) {
 	seqctl(t, "", "--space", "conv", "alloc", "outage", "-n", "10")
 	p.sees("#asof", "no quorum")
 	p.sees("#pulse", "No data")
-	p.holds(`!document.querySelector("#holes").textContent`)
+	p.holds(`!document.querySelector("#gaps").textContent`)
 	p.run(`window.down = false`)
 	p.showsOnly("10")
 
@@ -83,7 +83,7 @@ func TestKeyScreenFindsAnyNameAndRoundsNoNumber(t *testing.T) {
 	p.showsOnly("804")
 	p.find("conv huge")
 	p.showsOnly("9007199254740993")
-	p.sees("#holes", "740\u202f993")
+	p.sees("#gaps", "740\u202f993")
 
 	p.do(chromedp.EmulateViewport(390, 800))
 	p.run(`location.hash = "#key/conv/" + "long".repeat(30)`)

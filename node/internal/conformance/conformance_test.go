@@ -195,7 +195,7 @@ func (f *fixture) testRequestIDsAndGaps(t *testing.T) {
 			must(t, err)
 			var a answers.Allocated
 			must(t, errors.Join(json.NewDecoder(rep.Body).Decode(&a), rep.Body.Close()))
-			if a.First != 101 || a.Replayed != replayed || a.Hole == nil || a.Hole.To != 100 || a.WindowSince == "" {
+			if a.First != 101 || a.Replayed != replayed || a.Skipped == nil || a.Skipped.To != 100 || a.WindowSince == "" {
 				t.Errorf("%s, http: %+v", at, a)
 			}
 		}

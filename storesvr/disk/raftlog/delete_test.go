@@ -53,14 +53,14 @@ func TestCompactionEndsExactlyAtTheRequestedEntry(t *testing.T) {
 
 func TestCompactionSkipsMissingEntries(t *testing.T) {
 	const to, last = 3 * compactEntries, 4 * compactEntries
-	for name, hole := range map[string]indexRange{
+	for name, gap := range map[string]indexRange{
 		"within a batch":  {10, 20},
 		"between batches": {compactEntries - 10, compactEntries + 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			r := logOf(t, dir, last)
-			must(t, r.DeleteRange(hole.From, hole.To))
+			must(t, r.DeleteRange(gap.From, gap.To))
 			must(t, r.DeleteRange(1, to))
 			expectEntries(t, r, dir, indexRange{to + 1, last})
 		})

@@ -35,7 +35,7 @@ func DataOf(m *state.Meta, applied uint64) Data {
 	g := &m.Genesis
 	return Data{
 		cluster: g.Cluster, clusterID: g.ClusterID, set: g.Set, recovery: m.Recovery,
-		progress: status.ProgressOf(g.ClusterID, g.Founding, m.Untouched, applied),
+		progress: status.ProgressOf(g.ClusterID, g.BootstrapID, m.Untouched, applied),
 		open:     g.ClusterID != "" && m.Closed == "", directory: m.Directory != nil,
 	}
 }

@@ -47,7 +47,7 @@ func TestWhatAnUploaderDoesAboutAnEarlierFileOfItsName(t *testing.T) {
 			other.Untouched, own.Untouched, own.Recovery.Restores = 9, 5, []int64{now.UnixMilli()}
 		}, kept: true},
 		"a rehearsed recovery": {history: func(own, other *backuptest.Set) {
-			other.Genesis.Founding, other.Recovery.Restores = status.Successor(own.Genesis.Founding, made), []int64{made.UnixMilli()}
+			other.Genesis.BootstrapID, other.Recovery.Restores = status.Successor(own.Genesis.BootstrapID, made), []int64{made.UnixMilli()}
 		}, kept: true, report: "rehearsal"},
 	} {
 		t.Run(name, func(t *testing.T) {

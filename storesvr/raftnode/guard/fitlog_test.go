@@ -60,7 +60,7 @@ func TestLogIsMadeConsistentWithInstalledSnapshot(t *testing.T) {
 		{"it ends before", []uint64{1, 1, 1}, []uint64{0, 0, 0, 2}},
 		{"it goes another way", []uint64{1, 1, 1, 1, 1, 1}, []uint64{0, 0, 0, 2, 1, 1}},
 		{"another way, from the first entry on", []uint64{0, 0, 0, 1, 1}, []uint64{0, 0, 0, 2, 1}},
-		{"a hole", []uint64{1, 1, 0, 0, 2}, []uint64{0, 0, 0, 2, 2}},
+		{"a gap", []uint64{1, 1, 0, 0, 2}, []uint64{0, 0, 0, 2, 2}},
 		{"it begins right after", []uint64{0, 0, 0, 0, 2}, []uint64{0, 0, 0, 2, 2}},
 		{"it begins later", []uint64{0, 0, 0, 0, 0, 2}, []uint64{0, 0, 0, 0, 0, 2}},
 		{"empty", nil, []uint64{0, 0, 0, 2}},
@@ -111,7 +111,7 @@ func TestStartupDropsEntriesReplacedBySnapshot(t *testing.T) {
 		{"the log leads to the snapshot", []uint64{1, 1, 2, 2, 2}, []uint64{10, 11, 12, 13, 14}},
 		{"it ends before", []uint64{1, 1, 1}, []uint64{13}},
 		{"it goes another way", []uint64{1, 1, 1, 1, 1}, []uint64{13}},
-		{"a hole", []uint64{1, 1, 0, 0, 2}, []uint64{13, 14}},
+		{"a gap", []uint64{1, 1, 0, 0, 2}, []uint64{13, 14}},
 		{"it begins after", []uint64{0, 0, 0, 0, 2}, []uint64{13, 14}},
 		{"empty", nil, []uint64{13}},
 	} {

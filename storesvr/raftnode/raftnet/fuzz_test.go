@@ -9,7 +9,7 @@ import (
 )
 
 func FuzzPreamble(f *testing.F) {
-	p := Preamble{Cluster: "c", Set: "s1", Node: "n1", To: "n2", Founding: "f", Marks: disk.Marks{{Number: 1, ID: "m"}}}
+	p := Preamble{Cluster: "c", Set: "s1", Node: "n1", To: "n2", BootstrapID: "f", Marks: disk.Marks{{Number: 1, ID: "m"}}}
 	b, err := p.encode()
 	if err != nil {
 		f.Fatal(err)
@@ -25,9 +25,9 @@ func FuzzPreamble(f *testing.F) {
 		if err != nil {
 			return // replacing invalid UTF-8 can make the message too long
 		}
-		if q, err := readPreamble(bytes.NewReader(again)); err != nil || len(q.Marks) != len(p.Marks) || len(q.Founders) != len(p.Founders) || len(q.Members) != len(p.Members) {
+		if q, err := readPreamble(bytes.NewReader(again)); err != nil || len(q.Marks) != len(p.Marks) || len(q.InitialMembers) != len(p.InitialMembers) || len(q.Members) != len(p.Members) {
 			t.Fatalf("%+v was read as %+v: %v", p, q, err)
-		} else if p.Marks, p.Founders, p.Members, q.Marks, q.Founders, q.Members = nil, nil, nil, nil, nil, nil; !reflect.DeepEqual(p, q) {
+		} else if p.Marks, p.InitialMembers, p.Members, q.Marks, q.InitialMembers, q.Members = nil, nil, nil, nil, nil, nil; !reflect.DeepEqual(p, q) {
 			t.Fatalf("%+v was read as %+v", p, q)
 		}
 	})

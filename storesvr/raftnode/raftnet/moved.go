@@ -46,7 +46,7 @@ func (l *streamLayer) dialMember(node, recorded string, timeout time.Duration) (
 
 // checkLatest rejects a peer whose data is older than what this node last saw from the same member.
 func checkLatest(own, peer *Preamble) error {
-	if peer.Idle || peer.Founding == "" || !peer.Marks.Remember(own.Seen) {
+	if peer.Idle || peer.BootstrapID == "" || !peer.Marks.Remember(own.Seen) {
 		return fmt.Errorf("%s is recorded at another address, and the node at this one does not have its latest data", peer.Node)
 	}
 	return nil

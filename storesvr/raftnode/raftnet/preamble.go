@@ -29,13 +29,13 @@ type Preamble struct {
 	Node    string `json:"node"`
 	// To is the ID of the intended recipient, or empty if the sender does not know it.
 	To string `json:"to,omitempty"`
-	// Founding is the sender's bootstrap ID, or empty if it has none yet.
-	Founding string `json:"founding,omitempty"`
+	// BootstrapID is the sender's bootstrap ID, or empty if it has none yet.
+	BootstrapID string `json:"founding,omitempty"`
 	// Unborn is set if the sender's log is empty or has only the bootstrap entry.
 	Unborn bool `json:"unborn,omitempty"`
-	// Founders lists the initial members with which the sender would bootstrap the Set, in order.
+	// InitialMembers lists the initial members with which the sender would bootstrap the Set, in order.
 	// It is empty if the sender is not configured to bootstrap.
-	Founders []string `json:"founders,omitempty"`
+	InitialMembers []string `json:"founders,omitempty"`
 	// FoundClosed requests that a newly bootstrapped Set stay out of service until it is restored.
 	// Nodes forward the request to their peers until the Set is bootstrapped.
 	FoundClosed bool `json:"found_closed,omitempty"`
@@ -134,9 +134,9 @@ func (p *Preamble) Disagrees(in *Preamble) error {
 		return fmt.Errorf("it is named %q, as this node is: give each machine its own node's configuration", in.Node)
 	case in.To != "" && in.To != p.Node:
 		return fmt.Errorf("it wants %q, this node is %q", in.To, p.Node)
-	case in.Founding != "" && p.Founding != "" && in.Founding != p.Founding:
+	case in.BootstrapID != "" && p.BootstrapID != "" && in.BootstrapID != p.BootstrapID:
 		return fmt.Errorf("%s has bootstrap ID %s of set %q, and %s has %s: the Set was bootstrapped twice. Decide "+
-			"which one to keep, stop the stores of the other one, and move their directories away", in.Node, in.Founding, in.Set, p.Node, p.Founding)
+			"which one to keep, stop the stores of the other one, and move their directories away", in.Node, in.BootstrapID, in.Set, p.Node, p.BootstrapID)
 	}
 	return nil
 }

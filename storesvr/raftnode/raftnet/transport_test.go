@@ -72,8 +72,8 @@ func (l *streamLayer) want(node string) {
 
 func TestHandshakeRejectsMismatchedPeerWithReason(t *testing.T) {
 	b, reborn := testLayer(t, "n2", "c", "s1"), testLayer(t, "n1", "c", "s1")
-	b.setHost(testHost{says: Preamble{Cluster: "c", Set: "s1", Node: "n2", Founding: "first"}})
-	reborn.setHost(testHost{says: Preamble{Cluster: "c", Set: "s1", Node: "n1", Founding: "second"}})
+	b.setHost(testHost{says: Preamble{Cluster: "c", Set: "s1", Node: "n2", BootstrapID: "first"}})
+	reborn.setHost(testHost{says: Preamble{Cluster: "c", Set: "s1", Node: "n1", BootstrapID: "second"}})
 	for name, c := range map[string]struct {
 		from *streamLayer
 		want string

@@ -101,9 +101,9 @@ func putOp(dst []byte, op *state.Op) []byte {
 	}
 	dst = pack.Uvarint(append(dst, head), op.Epoch)
 	switch op.Kind {
-	case state.OpExtend:
+	case state.OpReserve:
 		return pack.Uvarint(pack.Uvarint(putKey(dst, op.Key), op.Cur), op.Step)
-	case state.OpReturn:
+	case state.OpReleaseKey:
 		return pack.Uvarint(putKey(dst, op.Key), op.Cur)
 	case state.OpAlloc:
 		return append(pack.Uvarint(putKey(dst, op.Key), op.Step), op.ID[:]...)
@@ -146,10 +146,10 @@ func (r reader) op(op *state.Op) {
 	case head&^opFingerprint == byte(state.OpAlloc):
 		op.Key, op.Step = r.key(head&opFingerprint != 0), r.seq("count")
 		r.Copy("request id", op.ID[:])
-	case op.Kind == state.OpExtend && head&^opFingerprint == byte(state.OpExtend):
+	case op.Kind == state.OpReserve && head&^opFingerprint == byte(state.OpReserve):
 		op.Key = r.key(head&opFingerprint != 0)
 		op.Cur, op.Step = r.seq("cur"), r.seq("step")
-	case op.Kind == state.OpReturn && head&^opFingerprint == byte(state.OpReturn):
+	case op.Kind == state.OpReleaseKey && head&^opFingerprint == byte(state.OpReleaseKey):
 		op.Key = r.key(head&opFingerprint != 0)
 		op.Cur = r.seq("cur")
 	case advances(op.Kind) && head&^(opFingerprint|opIfNone) == byte(op.Kind):
@@ -180,11 +180,11 @@ func (r reader) op(op *state.Op) {
 	}
 }
 
-// A result's first byte holds its state.Refusal in the low bits. resultHole is set if the result
+// A result's first byte holds its state.Refusal in the low bits. resultGap is set if the result
 // includes a gap.
 const (
 	resultRefusalMask = 0x1f
-	resultHole        = 0x20
+	resultGap         = 0x20
 	// Cluster version 2 introduced resultExisted.
 	resultExisted = 0x40
 	// Cluster version 4 introduced resultReplayed.
@@ -219,8 +219,8 @@ func (r reader) results() []state.OpResult {
 
 func putResult(dst []byte, res *state.OpResult) []byte {
 	head := byte(res.Refusal) & resultRefusalMask
-	if res.HoleTo != 0 {
-		head |= resultHole
+	if res.GapTo != 0 {
+		head |= resultGap
 	}
 	if res.Existed {
 		head |= resultExisted
@@ -230,9 +230,9 @@ func putResult(dst []byte, res *state.OpResult) []byte {
 	}
 	dst = pack.Uvarint(pack.Uvarint(append(dst, head), res.Floor), res.Bound)
 	dst = pack.Uvarint(dst, res.SectionEpoch)
-	if res.HoleTo != 0 {
-		dst = pack.Uvarint(pack.Uvarint(dst, res.HoleFrom), res.HoleTo)
-		dst = append(dst, byte(res.HoleCause))
+	if res.GapTo != 0 {
+		dst = pack.Uvarint(pack.Uvarint(dst, res.GapFrom), res.GapTo)
+		dst = append(dst, byte(res.GapCause))
 	}
 	return dst
 }
@@ -246,18 +246,18 @@ func (r reader) result(res *state.OpResult) {
 	if r.version >= state.RoundVersion {
 		res.Replayed, head = head&resultReplayed != 0, head&^resultReplayed
 	}
-	if head&^(resultHole|resultRefusalMask) != 0 {
+	if head&^(resultGap|resultRefusalMask) != 0 {
 		r.FailAt(at, "unknown flags in result head %#x", head)
 		return
 	}
 	res.Refusal = state.Refusal(head & resultRefusalMask)
 	res.Floor, res.Bound = r.seq("floor"), r.seq("bound")
 	res.SectionEpoch = r.epoch()
-	if head&resultHole != 0 {
-		res.HoleFrom, res.HoleTo = r.seq("hole"), r.seq("hole")
-		res.HoleCause = state.Cause(r.Byte("cause"))
-		if res.HoleFrom == 0 || res.HoleFrom > res.HoleTo {
-			r.Fail("invalid gap %d..%d", res.HoleFrom, res.HoleTo)
+	if head&resultGap != 0 {
+		res.GapFrom, res.GapTo = r.seq("gap"), r.seq("gap")
+		res.GapCause = state.Cause(r.Byte("cause"))
+		if res.GapFrom == 0 || res.GapFrom > res.GapTo {
+			r.Fail("invalid gap %d..%d", res.GapFrom, res.GapTo)
 		}
 	}
 	if r.version >= state.ParcelVersion {

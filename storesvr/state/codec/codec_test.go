@@ -48,12 +48,12 @@ func TestEncodingsRoundTrip(t *testing.T) {
 		roundTrip(t, genReply.Draw(t, "reply"), EncodeReply, DecodeReply)
 	}))
 	t.Run("record", property.MakeCheck(func(t *rapid.T) {
-		rec := state.Record{Floor: genSeq.Draw(t, "floor"), Epoch: genEpoch.Draw(t, "epoch"), HoleAtFloor: rapid.Bool().Draw(t, "hole")}
+		rec := state.Record{Floor: genSeq.Draw(t, "floor"), Epoch: genEpoch.Draw(t, "epoch"), GapAtFloor: rapid.Bool().Draw(t, "gap")}
 		rec.Bound = rec.Floor
 		if rec.Epoch != 0 {
 			rec.Bound = terms.Seq(rapid.Uint64Range(uint64(rec.Floor), uint64(terms.MaxSeq)).Draw(t, "bound"))
 		}
-		rec.Moved, rec.Raised = rapid.Bool().Draw(t, "moved"), genSeq.Draw(t, "raised")
+		rec.Moved, rec.Margins = rapid.Bool().Draw(t, "moved"), genSeq.Draw(t, "raised")
 		type kept struct {
 			rec  state.Record
 			gaps []state.Gap
@@ -100,13 +100,13 @@ func TestDecodersRejectMalformedInput(t *testing.T) {
 		{"an incarnation over 32 bits", command, append([]byte{1, tags[reflect.TypeFor[state.Expire]()], 1}, huge...)},
 		{"a margin past the last number", command, append([]byte{1, tags[reflect.TypeFor[state.Reopen]()]}, append(bytes.Repeat([]byte{0xff}, 9), 1)...)},
 		{"more results than bytes", reply, append(emptyReply[:len(emptyReply)-3:len(emptyReply)-3], huge...)},
-		{"a hole that is none", reply, append(emptyReply[:len(emptyReply)-3:len(emptyReply)-3], 1, resultHole, 1, 1, 1, 5, 4, 1, 0, 0)},
+		{"a gap that is none", reply, append(emptyReply[:len(emptyReply)-3:len(emptyReply)-3], 1, resultGap, 1, 1, 1, 5, 4, 1, 0, 0)},
 		{"unknown result flags", reply, append(emptyReply[:len(emptyReply)-3:len(emptyReply)-3], 1, 0x40, 1, 1, 1, 0, 0)},
 		{"unknown record flags", record, []byte{16, 0, 0, 0}},
 		{"a bound past the last number", record, append([]byte{0, 1}, append(huge, 1)...)},
 		{"numbers at risk without an epoch", record, []byte{0, 5, 5, 0}},
-		{"a hole at zero", record, []byte{recordGaps, 0, 0, 0, 1, 0, 1, 1, 1, 0}},
-		{"more holes than bytes", record, append([]byte{recordGaps, 0, 0, 0}, huge...)},
+		{"a gap at zero", record, []byte{recordGaps, 0, 0, 0, 1, 0, 1, 1, 1, 0}},
+		{"more gaps than bytes", record, append([]byte{recordGaps, 0, 0, 0}, huge...)},
 		{"an owner that is not there", meta, EncodeMeta(nil, &s.Meta)},
 	}
 	for _, tt := range tests {
@@ -124,8 +124,8 @@ func TestDecodersRejectMalformedInput(t *testing.T) {
 // These bytes must never change, because existing logs and snapshots must stay readable.
 func TestBatchAndRecordEncodingsAreStable(t *testing.T) {
 	b := EncodeCommand(nil, state.Batch{Session: 7, Incarnation: 2, Seq: 300, Ops: []state.Op{
-		{Kind: state.OpExtend, Epoch: 3, Key: terms.Key{Space: 1, Hi: 42}, Cur: 57, Step: 10_000},
-		{Kind: state.OpReturn, Epoch: 3, Key: terms.Key{Space: 2, Hi: 1, Lo: 2}, Cur: 9},
+		{Kind: state.OpReserve, Epoch: 3, Key: terms.Key{Space: 1, Hi: 42}, Cur: 57, Step: 10_000},
+		{Kind: state.OpReleaseKey, Epoch: 3, Key: terms.Key{Space: 2, Hi: 1, Lo: 2}, Cur: 9},
 		{Kind: state.OpRelease, Epoch: 3, Section: 5, Next: 8},
 	}})
 	const want = "01010702ac020003" + "0103012a39904e" + "12030200000000000000010000000000000002" + "09" + "03030508"
@@ -133,7 +133,7 @@ func TestBatchAndRecordEncodingsAreStable(t *testing.T) {
 		t.Errorf("batch is encoded as\n%s, was\n%s", got, want)
 	}
 	gaps := []state.Gap{{From: 58, To: 157, Cause: state.CauseMachineLoss, Epoch: 2}, {From: 200, To: 200, Cause: state.CauseAdvance, Epoch: 3, Merged: true}}
-	if got := fmt.Sprintf("%x", EncodeRecord(nil, state.Record{Floor: 200, Bound: 10_200, Epoch: 3, HoleAtFloor: true}, gaps)); got != "09c801904e03023a630102002b00020301" {
+	if got := fmt.Sprintf("%x", EncodeRecord(nil, state.Record{Floor: 200, Bound: 10_200, Epoch: 3, GapAtFloor: true}, gaps)); got != "09c801904e03023a630102002b00020301" {
 		t.Errorf("record is encoded as %s", got)
 	}
 }
@@ -141,7 +141,7 @@ func TestBatchAndRecordEncodingsAreStable(t *testing.T) {
 func bigBatch() state.Batch {
 	b := state.Batch{Session: 1, Incarnation: 1, Seq: 1}
 	for i := range uint64(4096) {
-		b.Ops = append(b.Ops, state.Op{Kind: state.OpExtend, Epoch: 1, Key: uid(i * 977), Step: 10_000})
+		b.Ops = append(b.Ops, state.Op{Kind: state.OpReserve, Epoch: 1, Key: uid(i * 977), Step: 10_000})
 	}
 	return b
 }

@@ -36,10 +36,10 @@ var (
 		op := state.Op{Epoch: genEpoch.Draw(t, "epoch")}
 		switch rapid.IntRange(0, 4).Draw(t, "kind") {
 		case 0:
-			op.Kind, op.Key = state.OpExtend, genKey.Draw(t, "key")
+			op.Kind, op.Key = state.OpReserve, genKey.Draw(t, "key")
 			op.Cur, op.Step = genSeq.Draw(t, "cur"), genSeq.Draw(t, "step")
 		case 1:
-			op.Kind, op.Key, op.Cur = state.OpReturn, genKey.Draw(t, "key"), genSeq.Draw(t, "cur")
+			op.Kind, op.Key, op.Cur = state.OpReleaseKey, genKey.Draw(t, "key"), genSeq.Draw(t, "cur")
 		case 2:
 			op.Kind, op.Section, op.Next = state.OpRelease, genSection.Draw(t, "section"), genSession.Draw(t, "next")
 		case 4:
@@ -73,7 +73,7 @@ var (
 	genGaps = rapid.Custom(func(t *rapid.T) []state.Gap {
 		var gaps []state.Gap
 		last := uint64(0)
-		for range rapid.IntRange(0, state.GapsMax).Draw(t, "holes") {
+		for range rapid.IntRange(0, state.GapsMax).Draw(t, "gaps") {
 			from := rapid.Uint64Range(last+1, last+1<<rapid.IntRange(0, 50).Draw(t, "bits")).Draw(t, "from")
 			last = from + rapid.Uint64Range(0, 1<<50).Draw(t, "length")
 			gaps = append(gaps, state.Gap{
@@ -89,7 +89,7 @@ var (
 				Cluster: genText.Draw(t, "cluster"), ClusterID: genText.Draw(t, "id"), Set: genText.Draw(t, "set"),
 				Sections: rapid.Uint32().Draw(t, "sections"), Spaces: someOf(t, genSpace),
 				Directory: rapid.Bool().Draw(t, "directory"), Ranges: someOf(t, genRange),
-				Founding: genText.Draw(t, "founding"), Key: genText.Draw(t, "key"), Closed: genText.Draw(t, "closed"), Lease: genDuration.Draw(t, "lease"),
+				BootstrapID: genText.Draw(t, "founding"), Key: genText.Draw(t, "key"), Closed: genText.Draw(t, "closed"), Lease: genDuration.Draw(t, "lease"),
 			}
 		}),
 		rapid.Custom(func(t *rapid.T) state.Command { return state.PutStore{Node: genStore.Draw(t, "store")} }),
@@ -145,10 +145,10 @@ var (
 				Refusal: genNum[state.Refusal](resultRefusalMask).Draw(t, "refusal"), Floor: genSeq.Draw(t, "floor"),
 				Bound: genSeq.Draw(t, "bound"), SectionEpoch: genEpoch.Draw(t, "epoch"),
 			}
-			if rapid.Bool().Draw(t, "hole") {
-				res.HoleFrom = terms.Seq(rapid.Uint64Range(1, uint64(terms.MaxSeq)).Draw(t, "from"))
-				res.HoleTo = terms.Seq(rapid.Uint64Range(uint64(res.HoleFrom), uint64(terms.MaxSeq)).Draw(t, "to"))
-				res.HoleCause = genNum[state.Cause](255).Draw(t, "cause")
+			if rapid.Bool().Draw(t, "gap") {
+				res.GapFrom = terms.Seq(rapid.Uint64Range(1, uint64(terms.MaxSeq)).Draw(t, "from"))
+				res.GapTo = terms.Seq(rapid.Uint64Range(uint64(res.GapFrom), uint64(terms.MaxSeq)).Draw(t, "to"))
+				res.GapCause = genNum[state.Cause](255).Draw(t, "cause")
 			}
 			return res
 		}))

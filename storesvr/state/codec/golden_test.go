@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -59,12 +60,12 @@ var (
 		recordsType: sampleRecords,
 		resultsType: []state.OpResult{
 			{Refusal: state.RefusedEpoch, SectionEpoch: 9},
-			{Floor: 600, Bound: 10600, HoleFrom: 500, HoleTo: 600, HoleCause: state.CauseRestore, SectionEpoch: 7},
+			{Floor: 600, Bound: 10600, GapFrom: 500, GapTo: 600, GapCause: state.CauseRestore, SectionEpoch: 7},
 		},
 		reflect.TypeFor[[]state.Op](): []state.Op{
-			{Kind: state.OpExtend, Epoch: 1, Key: uid(42), Cur: 2, Step: 10000},
-			{Kind: state.OpExtend, Epoch: 3, Key: sampleName, Cur: 4, Step: 10},
-			{Kind: state.OpReturn, Epoch: 5, Key: sampleName, Cur: 6},
+			{Kind: state.OpReserve, Epoch: 1, Key: uid(42), Cur: 2, Step: 10000},
+			{Kind: state.OpReserve, Epoch: 3, Key: sampleName, Cur: 4, Step: 10},
+			{Kind: state.OpReleaseKey, Epoch: 5, Key: sampleName, Cur: 6},
 			{Kind: state.OpRelease, Epoch: 7, Section: 8, Next: 9},
 			{Kind: state.OpVacate, Move: 10, Part: 11},
 			{Kind: state.OpAdvance, Epoch: 12, Key: uid(13), Cur: 14, To: 15},
@@ -72,6 +73,12 @@ var (
 		},
 	}
 )
+
+// pinnedNames has the names under which the golden files know some fields. No encoding contains a name.
+var pinnedNames = map[string]string{
+	"Genesis.BootstrapID": "Founding", "Meta.Margins": "Raised", "Grant.Margins": "Raised", "Record.Margins": "Raised",
+	"Record.GapAtFloor": "HoleAtFloor", "OpResult.GapFrom": "HoleFrom", "OpResult.GapTo": "HoleTo", "OpResult.GapCause": "HoleCause",
+}
 
 // sampler builds a sample value for one format version. Each field's value is derived from the
 // field's name and position in the type.
@@ -98,7 +105,7 @@ func (s *sampler) fill(v reflect.Value, path string) {
 	case reflect.Struct:
 		for i := range t.NumField() {
 			if int(fieldSince(t.Field(i))) <= s.version {
-				s.fill(v.Field(i), path+"."+t.Field(i).Name)
+				s.fill(v.Field(i), path+"."+cmp.Or(pinnedNames[t.Name()+"."+t.Field(i).Name], t.Field(i).Name))
 			}
 		}
 	case reflect.Array:
@@ -175,7 +182,7 @@ func TestGoldenCommandAndMetadataEncodingsAreUnchanged(t *testing.T) {
 }
 
 func TestEachOperationDecodesInABatchOfItsOwn(t *testing.T) {
-	for kind := state.OpExtend; kind <= state.OpTakeOver; kind++ {
+	for kind := state.OpReserve; kind <= state.OpTakeOver; kind++ {
 		want := state.Batch{Ops: []state.Op{{Kind: kind}}}
 		if got, err := DecodeCommand(EncodeCommand(nil, want)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("kind %d: decoded %+v, %v", kind, got, err)
@@ -192,7 +199,7 @@ func TestGoldenRecordEncodingsAreUnchanged(t *testing.T) {
 	}{
 		{"released", state.Record{Floor: 57, Bound: 57}, nil},
 		{"moved", state.Record{Floor: 57, Bound: 57, Moved: true}, nil},
-		{"reserved", state.Record{Floor: 600, Bound: 10600, Epoch: 7, Raised: 100, HoleAtFloor: true}, sampleGaps},
+		{"reserved", state.Record{Floor: 600, Bound: 10600, Epoch: 7, Margins: 100, GapAtFloor: true}, sampleGaps},
 	} {
 		rec, gaps, err := DecodeRecord(g.Check(c.name, EncodeRecord(nil, c.rec, c.gaps)))
 		if err != nil || rec != c.rec || !reflect.DeepEqual(gaps, c.gaps) {
@@ -223,7 +230,7 @@ func TestGoldenEnumValuesAreUnchanged(t *testing.T) {
 	g.Check("MoveState", bytesOf(sets.MoveRunning, sets.MoveAborting, sets.MoveDone, sets.MoveAborted))
 	g.Check("PartState", bytesOf(sets.PartNone, sets.PartOpen, sets.PartCommitted, sets.PartAborted))
 	g.Check("Refusal", bytesOf(
-		state.OK, state.RefusedNotFounded, state.RefusedFounded, state.RefusedSession, state.RefusedIncarnation,
+		state.OK, state.RefusedNotBootstrapped, state.RefusedBootstrapped, state.RefusedSession, state.RefusedIncarnation,
 		state.RefusedOldBatch, state.RefusedNotOwner, state.RefusedEpoch, state.RefusedCur, state.RefusedExhausted,
 		state.RefusedHeld, state.RefusedLower, state.RefusedInvalid, state.RefusedRange, state.RefusedFrozen,
 		state.RefusedSealed, state.RefusedThawed, state.RefusedWaiting, state.RefusedOldPart, state.RefusedDirectory,

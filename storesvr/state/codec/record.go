@@ -7,13 +7,13 @@ import (
 )
 
 const (
-	recordHoleAtFloor = 0x01
-	recordMoved       = 0x02
-	// These flags show which optional parts an encoded record has: the Raised field, and the list
+	recordGapAtFloor = 0x01
+	recordMoved      = 0x02
+	// These flags show which optional parts an encoded record has: the Margins field, and the list
 	// of gaps.
-	recordRaised = 0x04
-	recordGaps   = 0x08
-	gapBytesMin  = 5
+	recordMargins = 0x04
+	recordGaps    = 0x08
+	gapBytesMin   = 5
 )
 
 // EncodeRecord appends a key's record and gaps to dst. The encoding has no version byte, because
@@ -22,15 +22,15 @@ func EncodeRecord(dst []byte, rec state.Record, gaps []state.Gap) []byte {
 	at := len(dst)
 	dst = pack.Uvarint(append(dst, 0), rec.Floor)
 	dst = pack.Uvarint(pack.Uvarint(dst, rec.Bound-rec.Floor), rec.Epoch)
-	if rec.HoleAtFloor {
-		dst[at] |= recordHoleAtFloor
+	if rec.GapAtFloor {
+		dst[at] |= recordGapAtFloor
 	}
 	if rec.Moved {
 		dst[at] |= recordMoved
 	}
-	if rec.Raised != 0 {
-		dst[at] |= recordRaised
-		dst = pack.Uvarint(dst, rec.Raised)
+	if rec.Margins != 0 {
+		dst[at] |= recordMargins
+		dst = pack.Uvarint(dst, rec.Margins)
 	}
 	if len(gaps) > 0 {
 		dst[at] |= recordGaps
@@ -46,14 +46,14 @@ func HasGaps(record []byte) bool { return len(record) > 0 && record[0]&recordGap
 func DecodeRecord(b []byte) (rec state.Record, gaps []state.Gap, err error) {
 	r := newReader("record", b)
 	flags := r.Byte("flags")
-	if flags&^(recordHoleAtFloor|recordMoved|recordRaised|recordGaps) != 0 {
+	if flags&^(recordGapAtFloor|recordMoved|recordMargins|recordGaps) != 0 {
 		r.Fail("unknown flags %#x", flags)
 	}
-	rec = state.Record{HoleAtFloor: flags&recordHoleAtFloor != 0, Moved: flags&recordMoved != 0, Floor: r.seq("floor")}
+	rec = state.Record{GapAtFloor: flags&recordGapAtFloor != 0, Moved: flags&recordMoved != 0, Floor: r.seq("floor")}
 	rec.Bound = rec.Floor + terms.Seq(r.Limited("bound", uint64(terms.MaxSeq-rec.Floor)))
 	rec.Epoch = r.epoch()
-	if flags&recordRaised != 0 {
-		rec.Raised = r.seq("raised")
+	if flags&recordMargins != 0 {
+		rec.Margins = r.seq("margins")
 	}
 	if flags&recordGaps != 0 {
 		gaps = r.gaps()
@@ -81,9 +81,9 @@ func putGaps(dst []byte, gaps []state.Gap) []byte {
 
 func (r reader) gaps() []state.Gap {
 	last := terms.Seq(0)
-	return pack.Items(r.Reader, r.Count("holes", gapBytesMin), func() state.Gap {
-		g := state.Gap{From: last + terms.Seq(r.Limited("hole", uint64(terms.MaxSeq-last)))}
-		g.To = g.From + terms.Seq(r.Limited("hole", uint64(terms.MaxSeq-g.From)))
+	return pack.Items(r.Reader, r.Count("gaps", gapBytesMin), func() state.Gap {
+		g := state.Gap{From: last + terms.Seq(r.Limited("gap", uint64(terms.MaxSeq-last)))}
+		g.To = g.From + terms.Seq(r.Limited("gap", uint64(terms.MaxSeq-g.From)))
 		if g.From == last {
 			r.Fail("gaps are out of order")
 		}

@@ -158,7 +158,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 	}
 	for {
 		endReports := reportStatus(first, log, r.Ready)
-		restarts, handsBack, failure := waitForEnd(first, r, func() {
+		restarts, releases, failure := waitForEnd(first, r, func() {
 			fmt.Fprintf(c.OutOrStdout(), "ready %s\n", r.ReadyLine)
 			notifySystemd(log, "READY=1")
 			if os.Getenv(stopVariable) != "" {
@@ -167,7 +167,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 		})
 		endReports()
 		if restarts {
-			return restartInPlace(first, second, log, r, handsBack, *stopTimeout)
+			return restartInPlace(first, second, log, r, releases, *stopTimeout)
 		}
 		if failure != nil {
 			log.Error("stopping after a fatal error", zap.Error(failure))
@@ -236,7 +236,7 @@ func stop(second context.Context, log *zap.Logger, r *Running, timeout time.Dura
 
 // waitForEnd blocks until ctx ends, a restart is requested, or the server fails. Meanwhile, it runs
 // the ready callback once the server is serving.
-func waitForEnd(ctx context.Context, r *Running, ready func()) (restarts, handsBack bool, failure error) {
+func waitForEnd(ctx context.Context, r *Running, ready func()) (restarts, releases bool, failure error) {
 	t := time.NewTicker(readyPoll)
 	defer t.Stop()
 	var wishes chan bool
@@ -249,8 +249,8 @@ func waitForEnd(ctx context.Context, r *Running, ready func()) (restarts, handsB
 			return false, false, nil
 		case err := <-r.Failed:
 			return false, false, err
-		case handsBack := <-wishes:
-			return true, handsBack, nil
+		case releases := <-wishes:
+			return true, releases, nil
 		case <-t.C:
 			if r.Ready() == nil {
 				t.Stop()

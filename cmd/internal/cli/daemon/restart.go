@@ -103,7 +103,7 @@ func (r *Restarts) RequireVersion(current func() uint32) { r.version.Store(&curr
 
 // Ask requests a restart in place, after checking that the installed binary can take over. The
 // result is true if the server will release its unused numbers to the stores before restarting.
-func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
+func (r *Restarts) Ask(ctx context.Context) (releases bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	path, err := nextBinary()
@@ -122,18 +122,18 @@ func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
 	c.Stderr, c.WaitDelay = &said, time.Second
 	if err = c.Run(); err != nil {
 		var exit *exec.ExitError
-		if handsBack = errors.As(err, &exit) && exit.ExitCode() == exitIncompatible; !handsBack {
+		if releases = errors.As(err, &exit) && exit.ExitCode() == exitIncompatible; !releases {
 			return false, fmt.Errorf("%s: %w: %s", path, err, strings.Join(strings.Fields(said.String()), " "))
 		}
 	}
 	if condition := r.mustRelease.Load(); condition != nil && (*condition)() {
-		handsBack = true
+		releases = true
 	}
 	select {
-	case r.requests <- handsBack:
+	case r.requests <- releases:
 	default: // a restart is already pending
 	}
-	return handsBack, nil
+	return releases, nil
 }
 
 // nextBinary looks up os.Args[0] again, as a supervisor would. After an upgrade, a symbolic link
@@ -142,18 +142,18 @@ func nextBinary() (string, error) { return exec.LookPath(os.Args[0]) }
 
 // restartInPlace stops the server and execs the next binary. It returns only if the restart fails
 // or is abandoned.
-func restartInPlace(first, second context.Context, log *zap.Logger, r *Running, handsBack bool, timeout time.Duration) error {
-	log.Info("restarting in place", zap.Bool("hands_back", handsBack))
+func restartInPlace(first, second context.Context, log *zap.Logger, r *Running, releases bool, timeout time.Duration) error {
+	log.Info("restarting in place", zap.Bool("hands_back", releases))
 	env := handOver(r.Listeners, log)
 	next, err := nextBinary()
-	if !handsBack {
+	if !releases {
 		r.Yield()
 	} else if failure := stop(second, log, r, timeout); failure != nil {
 		// The failed stop may have left counters in shared memory. The new binary may be unable to
 		// read them, so restart with the old binary.
 		next, err = self, failure
 	}
-	if second.Err() != nil || handsBack && err == nil && first.Err() != nil {
+	if second.Err() != nil || releases && err == nil && first.Err() != nil {
 		return err
 	}
 	if first.Err() != nil {

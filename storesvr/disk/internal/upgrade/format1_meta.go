@@ -25,7 +25,7 @@ func decodeHead1(b []byte) (head1, error) {
 	m := r.meta()
 	if version == 1 { // this version was written only by clusters with a single Set
 		m.Genesis = m.Genesis.OwningAll()
-		m.FoundSets()
+		m.BootstrapSets()
 	} else {
 		r.setsMeta(m)
 	}
@@ -56,7 +56,7 @@ func (r reader1) meta() *state.Meta {
 
 func (r reader1) genesis() state.Genesis {
 	g := state.Genesis{Cluster: r.text(), ClusterID: r.text(), Set: r.text(), Sections: r.Uint32("sections"), Spaces: list(r, r.space)}
-	g.Founding = BootstrapID(g.ClusterID, g.Set)
+	g.BootstrapID = BootstrapID(g.ClusterID, g.Set)
 	return g
 }
 

@@ -123,14 +123,14 @@ func openSnapshot1(f *os.File, crc []byte) (*snapshot1, error) {
 // Each visits every record with its gaps. The file stores records and gaps separately, both in key
 // order.
 func (s *snapshot1) Each(visit visitRecord) error {
-	records, ledgers := s.cursor(chunkRecords1), s.cursor(chunkGaps1)
-	moreGaps := ledgers.next()
+	records, gapLists := s.cursor(chunkRecords1), s.cursor(chunkGaps1)
+	moreGaps := gapLists.next()
 	for records.next() {
 		rec, err := decodeRecord1(records.value)
 		var gaps []state.Gap
-		if err == nil && moreGaps && ledgers.key == records.key {
-			gaps, err = decodeGaps1(ledgers.value)
-			moreGaps = ledgers.next()
+		if err == nil && moreGaps && gapLists.key == records.key {
+			gaps, err = decodeGaps1(gapLists.value)
+			moreGaps = gapLists.next()
 		}
 		if err == nil {
 			err = visit(records.key, rec, gaps)
@@ -139,10 +139,10 @@ func (s *snapshot1) Each(visit visitRecord) error {
 			return err
 		}
 	}
-	if err := errors.Join(records.err, ledgers.err); err != nil || !moreGaps {
+	if err := errors.Join(records.err, gapLists.err); err != nil || !moreGaps {
 		return err
 	}
-	return fmt.Errorf("key %v has gaps but no record", ledgers.key)
+	return fmt.Errorf("key %v has gaps but no record", gapLists.key)
 }
 
 type cursor1 struct {

@@ -139,7 +139,7 @@ func (s state1) readBlock(key, value []byte, visit func(terms.Key, state.Record)
 		floor, span, epoch, flags := number(widths[0]), number(widths[1]), number(widths[2]), number(widths[3])
 		rec := state.Record{
 			Floor: terms.Seq(floor), Bound: terms.Seq(floor + span), Epoch: terms.Epoch(epoch),
-			HoleAtFloor: flags&1 != 0, Moved: flags&2 != 0,
+			GapAtFloor: flags&1 != 0, Moved: flags&2 != 0,
 		}
 		if err := visit(terms.Key{Space: space, Hi: first + slot}, rec); err != nil {
 			return err
