@@ -6,8 +6,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
-	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
 )
 
 func TestPackedSectionIsNotServedAgainInItsEpochAfterACrash(t *testing.T) {

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
-	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
 )
 
 func resident(c *Config) { c.Spaces = map[string]SpaceConfig{"uid": {Resident: true}} }

@@ -13,10 +13,10 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
 )
 
 // The resident keys of a lost owner (storesvr/state/grants.go) are taken over in these steps, while

@@ -9,12 +9,12 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/changefeed"
 	"github.com/seqsvr/seqsvr/internal/clock"
-	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
+	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
 )
 
 // Config configures a Store. The zero value is usable.

@@ -12,12 +12,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
+	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
 func TestAdvisedMarginIsNotBelowTheDefault(t *testing.T) {

@@ -20,7 +20,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/fromtable"
 	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -28,6 +27,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
 // A recovery keeps these temporary files in the data directory: a backup of the node's own data, and

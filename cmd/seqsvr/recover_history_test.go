@@ -19,7 +19,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/restores"
-	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
@@ -31,6 +30,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
 // counters holds the highest number that a copy may have issued for each of a few uids.

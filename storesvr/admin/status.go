@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
-	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/requestlog"
 )
 
 type overview struct{ *node }

@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/requestlog"
 )
 
 func nameKey(n uint64) terms.Key { return terms.Key{Space: 2, Hi: n * 0x9e3779b97f4a7c15, Lo: n + 1} }

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/lease"
-	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
 )
 
 func newSituation(owners ...terms.SessionID) *situation {

@@ -7,9 +7,9 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/storemem"
-	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/requestlog"
 )
 
 // ageClock is one term's part of the clock on which request IDs age, which package requestlog defines.

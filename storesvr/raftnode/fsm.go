@@ -17,17 +17,17 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/changefeed"
-	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/internal/newer"
-	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
+	"github.com/seqsvr/seqsvr/storesvr/state/growth"
+	"github.com/seqsvr/seqsvr/storesvr/state/requestlog"
 )
 
 // fsm applies Raft's entries to the state. Raft calls ApplyBatch, Snapshot and Restore from one

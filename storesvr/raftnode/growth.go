@@ -3,9 +3,9 @@ package raftnode
 import (
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
 // Growth returns this replica's measurement of how much the counters have increased.

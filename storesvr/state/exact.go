@@ -6,7 +6,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
-	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
+	"github.com/seqsvr/seqsvr/storesvr/state/requestlog"
 )
 
 // In an exact space, the stores issue each number themselves (OpAlloc). In an ordinary space,

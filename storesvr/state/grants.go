@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
 )
 
 // After a machine loss, the next owner takes over a section with one OpTakeOver for each resident

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
-	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
+	"github.com/seqsvr/seqsvr/storesvr/state/requestlog"
 )
 
 // State is the whole state machine. It is not safe for concurrent use.

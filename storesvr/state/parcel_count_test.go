@@ -3,8 +3,8 @@ package state_test
 import (
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/parcel"
 	. "github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
 )
 
 // The next owner would continue a missing key from its floor, and so repeat numbers.

@@ -4,9 +4,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
 )
 
 // In a planned handover, the owner packs a section's counters into a parcel, and the stores keep it

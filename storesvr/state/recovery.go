@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
 const restoresKept = 16

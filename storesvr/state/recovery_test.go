@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
 func TestBackupIsOutdatedAfterKeySpaceChangesAllocationMode(t *testing.T) {

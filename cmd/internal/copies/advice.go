@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/growth"
+	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/bucket"
-	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/retention"
+	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
 // clockSlack is how far the dates of two stores' backups may disagree with their order in the log.

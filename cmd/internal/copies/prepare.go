@@ -7,7 +7,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/seqsvr/seqsvr/internal/growth"
+	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
 // Prepare returns a plan whose copies have all been read in full and verified. It keeps downloads in the scratch

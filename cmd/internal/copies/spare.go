@@ -5,8 +5,8 @@ import (
 	"io"
 	"slices"
 
-	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
 // Spares reports whether a restore leaves the keys that an open Set has as they are. It does if the Set is ahead

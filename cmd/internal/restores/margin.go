@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
 // maxClockSkew is how far in the future a backup's timestamp may be. The safety margin that a

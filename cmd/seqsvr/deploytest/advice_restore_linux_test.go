@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
 const advisedMargin = `a --margin of at least (\d+)`

@@ -1662,7 +1662,7 @@ func (x *GrantedScan) GetAfter() *KeyRef {
 }
 
 type GrantedPage struct {
-	// The counters, in the encoding of internal/parcel.
+	// The counters, in the encoding of storesvr/state/parcel.
 	Parts [][]byte `protobuf:"bytes,1,rep,name=parts" json:"parts,omitempty"`
 
 	// Unset on the last page.

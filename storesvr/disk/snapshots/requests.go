@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
+	"github.com/seqsvr/seqsvr/storesvr/state/requestlog"
 )
 
 func (c *chunkWriter) requests(kind byte, l *requestlog.Log) error {
