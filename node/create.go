@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 // An empty data directory does not show whether its cluster is new, or has issued numbers from a volume
@@ -132,7 +132,7 @@ func namedApart(a, b string) bool {
 
 // inUse reports whether a store has locked the directory. A store that is just starting waits for this probe.
 func inUse(dir string) bool {
-	f, err := os.Open(filepath.Join(dir, files.LockFile))
+	f, err := os.Open(filepath.Join(dir, format.LockFile))
 	if err != nil {
 		return false
 	}

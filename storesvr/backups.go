@@ -10,7 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/internal/offsite"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -69,7 +69,7 @@ func (n *Node) checkRoomForBackup(bytes uint64) error {
 	if free == 0 || free >= reserve+bytes {
 		return nil
 	}
-	if there, err := files.Free(n.cfg.BackupDir); err == nil && there >= reserve+bytes {
+	if there, err := format.Free(n.cfg.BackupDir); err == nil && there >= reserve+bytes {
 		return nil
 	}
 	return fmt.Errorf("the backup was skipped, because the store's disk has %d MB free and keeps %d MB in reserve: "+

@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -337,7 +337,7 @@ func TestStartFailsWhenSnapshotsAreMissing(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(g.dirs["n1"], "snapshots")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := g.start("n1"); !errors.As(err, new(*files.MissingError)) {
+	if _, err := g.start("n1"); !errors.As(err, new(*format.MissingError)) {
 		t.Fatalf("without snapshots: %v", err)
 	}
 }
@@ -355,7 +355,7 @@ func TestStartRestoresSnapshotNewerThanStateFile(t *testing.T) {
 	// Pair an empty state file with a newer snapshot, as if the store had crashed before restoring
 	// the snapshot.
 	dir := g.dirs["n1"]
-	if err := os.Remove(filepath.Join(dir, files.StateFile)); err != nil {
+	if err := os.Remove(filepath.Join(dir, format.StateFile)); err != nil {
 		t.Fatal(err)
 	}
 	if err := disk.Create(dir); err != nil {

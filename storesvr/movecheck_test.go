@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -143,10 +143,10 @@ func (w *multiSet) tryMove(dry bool) *seqpb.SetMoveReply {
 }
 
 func TestFreeDiskSpaceIsReportedOnlyForExistingDirectory(t *testing.T) {
-	if free, err := files.Free(t.TempDir()); err != nil || free == 0 {
+	if free, err := format.Free(t.TempDir()); err != nil || free == 0 {
 		t.Errorf("%d bytes free, %v", free, err)
 	}
-	if _, err := files.Free(t.TempDir() + "/missing"); err == nil {
+	if _, err := format.Free(t.TempDir() + "/missing"); err == nil {
 		t.Error("a directory that is not there has room")
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -180,7 +180,7 @@ func injectPowerCut(x *nemesis) bool {
 // injectRot flips a bit in a file of a stopped store. Either the flip has no effect, or the store
 // fails at startup or when it reads the page, and its disk is replaced.
 func injectRot(x *nemesis) bool {
-	names := []string{files.StateFile, files.RaftFile, files.WALFile}
+	names := []string{format.StateFile, format.RaftFile, format.WALFile}
 	file, at, bit, leader := names[x.r.Below(len(names))], x.r.Within(0, 1), x.r.Below(8), x.r.Chance(0.5)
 	id, ok := x.store(leader)
 	if !ok || x.c.opt.Files == "" {

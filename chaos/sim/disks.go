@@ -13,7 +13,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
 )
@@ -127,7 +127,7 @@ func (d fileDrive) copied() drive {
 func (d fileDrive) flip(name string, at float64, bit int) {
 	path := filepath.Join(string(d), name)
 	b, err := os.ReadFile(path)
-	if name == files.WALFile && errors.Is(err, fs.ErrNotExist) {
+	if name == format.WALFile && errors.Is(err, fs.ErrNotExist) {
 		return // The store has not learned the cluster version yet.
 	}
 	if err != nil {

@@ -23,7 +23,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
@@ -81,8 +81,8 @@ var tornRecords atomic.Int64
 // tearWAL lets about half of the sectors of the first unsynced record reach the disk.
 func (d *poweredDrive) tearWAL() {
 	const sectorBytes, startOffset = 512, 16 // as in docs/develop/storage-formats.md
-	synced := d.synced[files.WALFile]
-	written, err := os.ReadFile(filepath.Join(string(d.fileDrive), files.WALFile))
+	synced := d.synced[format.WALFile]
+	written, err := os.ReadFile(filepath.Join(string(d.fileDrive), format.WALFile))
 	if err != nil || synced == nil {
 		return
 	}
@@ -113,7 +113,7 @@ func (d *poweredDrive) left() drive {
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			panic(err)
 		}
-		if err := files.WriteAtomic(path, b); err != nil {
+		if err := format.WriteAtomic(path, b); err != nil {
 			panic(err)
 		}
 	}
@@ -124,7 +124,7 @@ func (d *poweredDrive) left() drive {
 
 // logFiles are copied together, because neither file of the log is valid without the other. Each may
 // be later than those before it, but not earlier.
-var logFiles = []string{files.RaftFile, files.WALFile, files.IdentityFile}
+var logFiles = []string{format.RaftFile, format.WALFile, format.IdentityFile}
 
 // note saves copies of files if all that exist are fully synced. A simulated power cut restores the
 // copies.
@@ -249,7 +249,7 @@ func (l *poweredLog) SetUint64(k []byte, v uint64) error {
 
 // A store syncs its state file before it deletes log entries, so save a copy of that file too.
 func (l *poweredLog) DeleteRange(from, to uint64) error {
-	l.d.awaitNote(files.StateFile)
+	l.d.awaitNote(format.StateFile)
 	return l.changed(l.Log.DeleteRange(from, to))
 }
 
@@ -260,7 +260,7 @@ type poweredIdentity struct {
 
 func (i poweredIdentity) SaveIdentity(learn func(*disk.Identity)) error {
 	err := i.IdentityStore.SaveIdentity(learn)
-	i.d.note(files.IdentityFile)
+	i.d.note(format.IdentityFile)
 	return err
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 func mountTmpfs(t *testing.T, size string) (dir string) {
@@ -41,7 +41,7 @@ func startOnSmallDisk(t *testing.T, logDelay string) (server string, leaveFree f
 		ballast, err := os.Create(filepath.Join(dir, "ballast"))
 		testenv.Must(t, err)
 		defer ballast.Close()
-		free, err := files.Free(dir)
+		free, err := format.Free(dir)
 		testenv.Must(t, err)
 		testenv.Must(t, unix.Fallocate(int(ballast.Fd()), 0, 0, int64(free)-mb<<20))
 	}
@@ -112,7 +112,7 @@ func TestStoreServesWithoutRoomForItsWALAndCreatesItLater(t *testing.T) {
 	})
 	hasWAL := func() (found bool) {
 		filepath.WalkDir(dir, func(path string, _ os.DirEntry, _ error) error {
-			found = found || filepath.Base(path) == files.WALFile
+			found = found || filepath.Base(path) == format.WALFile
 			return nil
 		})
 		return found

@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -64,7 +64,7 @@ func (r *recovery) addOwnData(ctx context.Context, survey *copies.Survey, q *cop
 	}
 	path := filepath.Join(dir, salvageFile)
 	err := backup.File(path, func(w io.Writer) error { return backup.WriteFromDir(w, dir, dir) })
-	if missing := (*files.MissingError)(nil); errors.As(err, &missing) && missing.Path == dir {
+	if missing := (*format.MissingError)(nil); errors.As(err, &missing) && missing.Path == dir {
 		return err // The node has run, but has never received any data.
 	}
 	var own *copies.Copy
@@ -88,7 +88,7 @@ func (r *recovery) addOwnData(ctx context.Context, survey *copies.Survey, q *cop
 }
 
 func hasStoreFiles(dir string) bool {
-	for _, name := range []string{files.IdentityFile, files.StateFile, files.RaftFile, files.WALFile} {
+	for _, name := range []string{format.IdentityFile, format.StateFile, format.RaftFile, format.WALFile} {
 		if _, err := os.Lstat(filepath.Join(dir, name)); !errors.Is(err, fs.ErrNotExist) {
 			return true
 		}

@@ -26,7 +26,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -182,7 +182,7 @@ func (m *machine) backUp(scheduled bool) string {
 func (m *machine) damage(path string, at int) {
 	m.damaged[path] = true
 	if path == m.data {
-		m.must(os.Truncate(filepath.Join(path, files.StateFile), 100))
+		m.must(os.Truncate(filepath.Join(path, format.StateFile), 100))
 		return
 	}
 	b, err := os.ReadFile(path)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/tolerant"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 const (
@@ -53,7 +53,7 @@ func StartFor(t T, o Options) *Cluster {
 // disk. A leader steps down when a log write stalls, so a disk that other tests keep busy causes
 // elections, and these interrupt admin calls.
 func MemoryDir(t T) string {
-	if free, err := files.Free(sharedMemory); err != nil || free < sharedMemoryMin {
+	if free, err := format.Free(sharedMemory); err != nil || free < sharedMemoryMin {
 		return t.TempDir()
 	}
 	dir, err := os.MkdirTemp(sharedMemory, "seqsvr-test-")

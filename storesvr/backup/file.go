@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -167,7 +167,7 @@ func (in *input) explain(err error) error {
 	if err != nil && in.failure != nil {
 		return in.failure
 	}
-	if errors.As(err, new(*files.SnapshotError)) {
+	if errors.As(err, new(*format.SnapshotError)) {
 		return fmt.Errorf("%w: %w", ErrNotOne, err)
 	}
 	return err

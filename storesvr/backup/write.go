@@ -11,7 +11,7 @@ import (
 
 	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -54,7 +54,7 @@ func WriteFromDir(w io.Writer, dir, scratch string) (err error) {
 		return err
 	}
 	if !ok {
-		return fmt.Errorf("%s is not the directory of a store: it has no %s", dir, files.IdentityFile)
+		return fmt.Errorf("%s is not the directory of a store: it has no %s", dir, format.IdentityFile)
 	}
 	tmp, err := os.MkdirTemp(scratch, ".backup-")
 	if err != nil {

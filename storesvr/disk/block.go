@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -47,7 +47,7 @@ type blockID struct {
 func blockOf(k terms.Key) blockID { return blockID{space: k.Space, no: k.Hi >> blockShift} }
 
 func (id blockID) key() []byte {
-	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(make([]byte, 0, files.BlockKeyBytes), uint16(id.space)), id.no)
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(make([]byte, 0, format.BlockKeyBytes), uint16(id.space)), id.no)
 }
 
 func readBlockID(key []byte) blockID {
@@ -68,8 +68,8 @@ type blockReader struct {
 
 // openBlock returns a reader for the keys in a database entry. The reader is empty if the entry
 // belongs to another key space.
-func openBlock(entry *files.Link, space terms.SpaceID) blockReader {
-	if len(entry.Key) != files.BlockKeyBytes || readBlockID(entry.Key).space != space {
+func openBlock(entry *format.Link, space terms.SpaceID) blockReader {
+	if len(entry.Key) != format.BlockKeyBytes || readBlockID(entry.Key).space != space {
 		return blockReader{}
 	}
 	return blockReader{readBlockID(entry.Key), entry.Value}
@@ -244,7 +244,7 @@ func (p *packer) encode(group blockID, items []item, size int) []item {
 }
 
 // putBlock stores a block, or removes it if it is empty.
-func putBlock(w *files.ChainWriter, id blockID, block []byte) error {
+func putBlock(w *format.ChainWriter, id blockID, block []byte) error {
 	key := id.key()
 	if _, _, err := w.Find(key); err != nil {
 		return err

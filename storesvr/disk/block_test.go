@@ -18,7 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -218,16 +218,16 @@ func TestCursorReturnsRecordsInKeyOrder(t *testing.T) {
 
 func TestOpenRejectsUnsupportedStateFormat(t *testing.T) {
 	dir := populatedDir(t)
-	path := filepath.Join(dir, files.StateFile)
-	db, err := files.OpenBolt(path, stateOptions())
+	path := filepath.Join(dir, format.StateFile)
+	db, err := format.OpenBolt(path, stateOptions())
 	if err != nil {
 		t.Fatal(err)
 	}
 	err = db.Update(func(tx *bbolt.Tx) error {
-		if err := tx.DeleteBucket(files.BucketRecords); err != nil {
+		if err := tx.DeleteBucket(format.BucketRecords); err != nil {
 			return err
 		}
-		return tx.Bucket(files.BucketMeta).Put(files.KeyFormat, files.Seal(files.KeyFormat, binary.LittleEndian.AppendUint32(nil, 1)))
+		return tx.Bucket(format.BucketMeta).Put(format.KeyFormat, format.Seal(format.KeyFormat, binary.LittleEndian.AppendUint32(nil, 1)))
 	})
 	if err == nil {
 		err = db.Close()
@@ -235,7 +235,7 @@ func TestOpenRejectsUnsupportedStateFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var re *files.RefusedError
+	var re *format.RefusedError
 	if _, err := OpenDir(dir, testIdentity, Options{}); !errors.As(err, &re) || re.Found != "1" || re.Want != "5" {
 		t.Fatalf("opened: %v", err)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 	"github.com/seqsvr/seqsvr/sets"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -120,7 +120,7 @@ func TestStateFileStaysValidAfterBulkInsertsAndDeletes(t *testing.T) {
 		if err := s.Close(); err != nil {
 			rt.Fatal(err)
 		}
-		if err := checkStateFile(filepath.Join(dir, files.StateFile)); err != nil {
+		if err := checkStateFile(filepath.Join(dir, format.StateFile)); err != nil {
 			rt.Fatal(err)
 		}
 	})

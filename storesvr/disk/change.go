@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -63,7 +63,7 @@ func (c change) applyTo(kr *KeyRecord, known bool) bool {
 // Its methods assume valid bytes. The journal validates them when it is read.
 type encodedChange []byte
 
-const changeHeadBytes = files.KeyBytes + 2
+const changeHeadBytes = format.KeyBytes + 2
 
 func appendChange(dst []byte, k terms.Key, c change) []byte {
 	var gaps []state.Gap
@@ -72,7 +72,7 @@ func appendChange(dst []byte, k terms.Key, c change) []byte {
 		gaps, gapsChange = *c.gaps, 1
 	}
 	value := codec.EncodeRecord(make([]byte, 0, 64), c.record, gaps)
-	dst = append(files.AppendKey(dst, k), byte(c.kind), gapsChange)
+	dst = append(format.AppendKey(dst, k), byte(c.kind), gapsChange)
 	return append(binary.AppendUvarint(dst, uint64(len(value))), value...)
 }
 
@@ -95,7 +95,7 @@ func firstChange(chunk []byte) encodedChange {
 	return first
 }
 
-func (e encodedChange) key() terms.Key { return files.KeyAt(e) }
+func (e encodedChange) key() terms.Key { return format.KeyAt(e) }
 
 // value returns the record and the gaps, encoded as in a block.
 func (e encodedChange) value() []byte {
@@ -103,9 +103,9 @@ func (e encodedChange) value() []byte {
 	return e[changeHeadBytes+w:]
 }
 
-func (e encodedChange) kind() changeKind    { return changeKind(e[files.KeyBytes]) }
+func (e encodedChange) kind() changeKind    { return changeKind(e[format.KeyBytes]) }
 func (e encodedChange) changesRecord() bool { return e.kind() != recordUnchanged }
-func (e encodedChange) changesGaps() bool   { return e[files.KeyBytes+1] != 0 }
+func (e encodedChange) changesGaps() bool   { return e[format.KeyBytes+1] != 0 }
 
 func (e encodedChange) decode() (c change, err error) {
 	record, gaps, err := codec.DecodeRecord(e.value())

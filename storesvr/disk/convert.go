@@ -9,8 +9,8 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/internal/upgrade"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
+	"github.com/seqsvr/seqsvr/storesvr/disk/upgrade"
 )
 
 // convert brings the directory to the current format, or completes an interrupted conversion.
@@ -42,7 +42,7 @@ func buildConverted(dir string, snapshot io.Reader) error {
 	if snapshot == nil {
 		return Create(dir)
 	}
-	_, err := buildState(filepath.Join(dir, files.StateFile), snapshot, nil)
+	_, err := buildState(filepath.Join(dir, format.StateFile), snapshot, nil)
 	return err
 }
 
@@ -58,7 +58,7 @@ func WithCurrentFormat(dir, scratch string, read func(dir string) error) error {
 		return read(dir)
 	}
 	// Opening the database takes its file lock, so that no node can write during the conversion.
-	db, err := files.OpenBolt(filepath.Join(dir, files.StateFile), &bbolt.Options{ReadOnly: true, Timeout: files.BoltLockTimeout})
+	db, err := format.OpenBolt(filepath.Join(dir, format.StateFile), &bbolt.Options{ReadOnly: true, Timeout: format.BoltLockTimeout})
 	if err != nil {
 		return err
 	}

@@ -19,10 +19,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/fixtures"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/internal/upgrade"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/disk/upgrade"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -150,12 +150,12 @@ func TestFormatConversionResumesAfterCrashAtAnyStep(t *testing.T) {
 	stage := func(dir string, id Identity) error { return upgrade.Stage(dir, id.Format, buildConverted) }
 	steps := []func(dir string, id Identity) error{
 		func(dir string, id Identity) error { // simulates a crash while staging the new files
-			return errors.Join(stage(dir, id), os.Truncate(filepath.Join(dir, "upgrade", files.RaftFile), 100))
+			return errors.Join(stage(dir, id), os.Truncate(filepath.Join(dir, "upgrade", format.RaftFile), 100))
 		},
 		stage,
 		func(dir string, id Identity) error { id.Format = FormatVersion; return id.Save(dir) },
-		move(files.RaftFile),
-		move(files.StateFile),
+		move(format.RaftFile),
+		move(format.StateFile),
 		func(dir string, _ Identity) error { return os.RemoveAll(filepath.Join(dir, snapshots.SnapshotsDir)) },
 		move(snapshots.SnapshotsDir),
 	}
@@ -197,12 +197,12 @@ func TestFormatConversionResumesAfterCrashAtAnyStep(t *testing.T) {
 func TestConversionRejectsCorruptDataWithoutChangingIt(t *testing.T) {
 	testenv.Slow(t)
 	for _, c := range []struct{ fixture, file, text string }{
-		{"format1-wide", files.RaftFile, "conv"},
+		{"format1-wide", format.RaftFile, "conv"},
 		{"format1-wide", "snapshots/*/state.bin", "conv"},
 		{"format1-wide", "snapshots/*/meta.json", "Index"},
-		{"format1-stopped", files.StateFile, "conv"},
-		{"format3-wide", files.RaftFile, "conv"},
-		{"format3-wide", files.RaftFile, "Stable"},
+		{"format1-stopped", format.StateFile, "conv"},
+		{"format3-wide", format.RaftFile, "conv"},
+		{"format3-wide", format.RaftFile, "Stable"},
 	} {
 		dir := storeDirs(t, c.fixture)[0]
 		paths, _ := filepath.Glob(filepath.Join(dir, c.file))
@@ -213,7 +213,7 @@ func TestConversionRejectsCorruptDataWithoutChangingIt(t *testing.T) {
 		}
 		before := fileSums(t, dir)
 		_, err := OpenDir(dir, identityOf(t, dir), Options{})
-		if !errors.As(err, new(*files.CorruptError)) || !strings.Contains(err.Error(), filepath.Base(c.file)) {
+		if !errors.As(err, new(*format.CorruptError)) || !strings.Contains(err.Error(), filepath.Base(c.file)) {
 			t.Errorf("%+v: %v", c, err)
 		}
 		if !maps.Equal(before, fileSums(t, dir)) {
@@ -261,7 +261,7 @@ func TestFixturesOfClusterVersion10HaveTheirNewestEntriesOnlyInTheWAL(t *testing
 		for _, dir := range storeDirs(t, name) {
 			whole, err := Verify(dir)
 			noError(t, err)
-			db, err := raftboltdb.NewBoltStore(filepath.Join(dir, files.RaftFile))
+			db, err := raftboltdb.NewBoltStore(filepath.Join(dir, format.RaftFile))
 			noError(t, err)
 			inRaftDB := db.GetLog(whole.LogLast, &raft.Log{})
 			noError(t, db.Close())

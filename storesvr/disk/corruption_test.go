@@ -19,7 +19,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -332,7 +332,7 @@ func (s *dirFixture) change(t *testing.T, d *Dir) error {
 }
 
 func isTypedDiskError(err error) bool {
-	return errors.As(err, new(*files.CorruptError)) || errors.As(err, new(*files.RefusedError)) || errors.As(err, new(*files.MissingError)) || errors.As(err, new(*files.SnapshotError))
+	return errors.As(err, new(*format.CorruptError)) || errors.As(err, new(*format.RefusedError)) || errors.As(err, new(*format.MissingError)) || errors.As(err, new(*format.SnapshotError))
 }
 
 func corruptionTrials(t *testing.T) int {
@@ -357,7 +357,7 @@ func TestCorruptionInClosedFilesIsDetectedOrHarmless(t *testing.T) {
 	refused, harmless := map[string]int{}, map[string]int{}
 	r := testenv.Rand(3, 4)
 	for i := range corruptionTrials(t) {
-		name := files.StateFile
+		name := format.StateFile
 		if i%2 == 0 {
 			name = names[i/2%len(names)]
 		}
@@ -402,7 +402,7 @@ func TestCorruptionInOpenFilesIsDetectedOrHarmless(t *testing.T) {
 	found, harmless := map[string]int{}, map[string]int{}
 	r := testenv.Rand(5, 6)
 	for i := range corruptionTrials(t) {
-		name := []string{files.StateFile, files.RaftFile}[i%2]
+		name := []string{format.StateFile, format.RaftFile}[i%2]
 		bad, what := damage(r, s.files[name])
 		dir := filepath.Join(t.TempDir(), strconv.Itoa(i))
 		s.write(t, dir, "", nil)
@@ -444,18 +444,18 @@ func TestLookupDetectsCorruptChildPointer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	good := s.files[files.StateFile]
+	good := s.files[format.StateFile]
 	size, free := d.State.db.Info().PageSize, d.State.free.Load().Bits
 	var numbers []int // file offsets of the child pointers in branch pages
 	var leaves []uint64
 	for id := 2; id < len(good)/size; id++ {
-		switch p := files.ParsePage(good[id*size:]); {
+		switch p := format.ParsePage(good[id*size:]); {
 		case p.Id != uint64(id):
-		case p.Kind == files.LeafPage:
+		case p.Kind == format.LeafPage:
 			leaves = append(leaves, p.Id)
-		case p.Kind == files.BranchPage && free[id/64]>>(id%64)&1 == 0:
+		case p.Kind == format.BranchPage && free[id/64]>>(id%64)&1 == 0:
 			for i := range p.Count {
-				numbers = append(numbers, id*size+files.BoltPageHeader+i*files.PageEntry+8)
+				numbers = append(numbers, id*size+format.BoltPageHeader+i*format.PageEntry+8)
 			}
 		}
 	}
@@ -465,7 +465,7 @@ func TestLookupDetectsCorruptChildPointer(t *testing.T) {
 		at, leaf := numbers[r.IntN(len(numbers))], leaves[r.IntN(len(leaves))]
 		bad := bytes.Clone(good)
 		binary.NativeEndian.PutUint64(bad[at:], leaf)
-		writeInto(t, filepath.Join(dir, files.StateFile), bad)
+		writeInto(t, filepath.Join(dir, format.StateFile), bad)
 		d.State.last.invalidate(false)
 		s.readAhead(t, d.State)
 		errs := 0
@@ -507,9 +507,9 @@ func TestStoreCanStillBeClosedAfterRootPageIsCorrupted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	flip(t, filepath.Join(dir, files.StateFile), files.BucketRecords)
+	flip(t, filepath.Join(dir, format.StateFile), format.BucketRecords)
 	d.State.last.invalidate(false)
-	if err := catchPanic(t, func() error { d.State.Get(uid(0)); return nil }); !errors.As(err, new(*files.CorruptError)) {
+	if err := catchPanic(t, func() error { d.State.Get(uid(0)); return nil }); !errors.As(err, new(*format.CorruptError)) {
 		t.Errorf("read: %v", err)
 	}
 	within(t, "closing", func() { _ = d.Close() })

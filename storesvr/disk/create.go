@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	durable "github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 // permitFile says that an operator has declared the cluster new. It is a file in the data directory, and
@@ -28,7 +28,7 @@ func HasData(dir string) (bool, error) {
 	}
 	traces := []string{committedDir} // An interrupted Replace may have moved the identity there.
 	if !known {
-		traces = append(traces, files.StateFile, files.RaftFile, files.WALFile)
+		traces = append(traces, format.StateFile, format.RaftFile, format.WALFile)
 	}
 	for _, name := range traces {
 		if found, err := exists(filepath.Join(dir, name)); found || err != nil {
@@ -41,9 +41,9 @@ func HasData(dir string) (bool, error) {
 // PermitBootstrap lets the store of an empty directory bootstrap one new cluster. It can be repeated.
 func PermitBootstrap(dir string) (err error) {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
-		return &files.IOError{Path: dir, Op: "create", Err: err}
+		return &format.IOError{Path: dir, Op: "create", Err: err}
 	}
-	lock, err := files.LockDir(dir)
+	lock, err := format.LockDir(dir)
 	if err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func PermitBootstrap(dir string) (err error) {
 	if used, err := HasData(dir); used {
 		return errors.Join(ErrHasData, err)
 	}
-	return files.WriteAtomic(filepath.Join(dir, permitFile), []byte(permitText))
+	return format.WriteAtomic(filepath.Join(dir, permitFile), []byte(permitText))
 }
 
 // MayBootstrap reports whether the directory has an unused permit from PermitBootstrap.
@@ -67,15 +67,15 @@ func usePermit(dir string, id Identity) error {
 		return err
 	}
 	if err := os.Remove(path); err != nil {
-		return &files.IOError{Path: path, Op: "remove", Err: err}
+		return &format.IOError{Path: path, Op: "remove", Err: err}
 	}
-	return files.SyncDir(dir)
+	return format.SyncDir(dir)
 }
 
 func exists(path string) (bool, error) {
 	_, err := os.Lstat(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, &files.IOError{Path: path, Op: "stat", Err: err}
+		return false, &format.IOError{Path: path, Op: "stat", Err: err}
 	}
 	return err == nil, nil
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
@@ -14,7 +14,7 @@ import (
 type cursor struct {
 	path    string
 	changes *changes
-	blocks  *files.Chain
+	blocks  *format.Chain
 	// block holds the rest of the current block, and stored its next key if hasStored is set.
 	block     blockReader
 	stored    item
@@ -31,9 +31,9 @@ func (m *readView) from(first terms.Key) (*cursor, error) {
 	for _, t := range m.tables {
 		runs = append(runs, t.inOrder())
 	}
-	c := &cursor{path: m.path, changes: changesFrom(runs, first), blocks: files.ReadChain(m.tx)}
+	c := &cursor{path: m.path, changes: changesFrom(runs, first), blocks: format.ReadChain(m.tx)}
 	err := c.blocks.SeekFloor(blockOf(first).key())
-	if err == nil && bytes.Equal(c.blocks.At.Key, files.ChainStart) {
+	if err == nil && bytes.Equal(c.blocks.At.Key, format.ChainStart) {
 		err = c.blocks.Next()
 	}
 	for err == nil {
@@ -118,5 +118,5 @@ func (c *cursor) record() (kr KeyRecord, exists bool, err error) {
 }
 
 func corruptRecords(path string, err error) error {
-	return &files.CorruptError{Path: path, What: "records", Err: err}
+	return &format.CorruptError{Path: path, What: "records", Err: err}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -25,7 +25,7 @@ func TestStoreCommitsAndReadsWithoutFreeDescriptors(t *testing.T) {
 	}
 
 	stale := s.free.Load()
-	testenv.Must(t, s.update(func(*files.Tx) error { return nil }))
+	testenv.Must(t, s.update(func(*format.Tx) error { return nil }))
 	s.free.Store(stale) // as for a reader that overtakes the flusher
 	s.last.invalidate(false)
 	checkContents(t, s, want)

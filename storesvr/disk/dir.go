@@ -12,10 +12,10 @@ import (
 	"sync/atomic"
 
 	durable "github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/internal/wal"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/disk/wal"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -24,7 +24,7 @@ type Dir struct {
 	Path  string
 	Log   *raftlog.Log
 	State *Store
-	lock  *files.Lock
+	lock  *format.Lock
 	// logFile and walFile are the file infos of raft.db and raft.wal when they were opened, used to
 	// detect that they were replaced. walFile is nil until EnableWAL.
 	logFile fs.FileInfo
@@ -42,9 +42,9 @@ type Dir struct {
 // to differ from the majority of stores.
 func OpenDir(path string, want Identity, o Options) (*Dir, error) {
 	if err := durable.MkdirAll(path, 0o700); err != nil {
-		return nil, &files.IOError{Path: path, Op: "create", Err: err}
+		return nil, &format.IOError{Path: path, Op: "create", Err: err}
 	}
-	lock, err := files.LockDir(path)
+	lock, err := format.LockDir(path)
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func (d *Dir) openFiles(o Options) (err error) {
 	if err := cmp.Or(err, stateErr); err != nil {
 		return err
 	}
-	d.logFile, err = os.Stat(filepath.Join(d.Path, files.RaftFile))
+	d.logFile, err = os.Stat(filepath.Join(d.Path, format.RaftFile))
 	return err
 }
 
@@ -156,7 +156,7 @@ func (d *Dir) EnableWAL() error {
 		return err
 	}
 	// The file is open, so Missing must report it even if it is already gone.
-	info, _ := os.Stat(filepath.Join(d.Path, files.WALFile))
+	info, _ := os.Stat(filepath.Join(d.Path, format.WALFile))
 	d.walFile.Store(&info)
 	return nil
 }
@@ -169,33 +169,33 @@ const asideDir = "put-aside"
 func quarantine(dir string) error {
 	aside := filepath.Join(dir, asideDir)
 	if err := durable.MkdirAll(aside, 0o700); err != nil {
-		return &files.IOError{Path: aside, Op: "create", Err: err}
+		return &format.IOError{Path: aside, Op: "create", Err: err}
 	}
-	for _, name := range []string{files.StateFile, files.RaftFile, files.WALFile, snapshots.SnapshotsDir} {
+	for _, name := range []string{format.StateFile, format.RaftFile, format.WALFile, snapshots.SnapshotsDir} {
 		from, to := filepath.Join(dir, name), filepath.Join(aside, name)
 		if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err := os.RemoveAll(to); err != nil {
-			return &files.IOError{Path: to, Op: "remove", Err: err}
+			return &format.IOError{Path: to, Op: "remove", Err: err}
 		}
 		if err := os.Rename(from, to); err != nil {
-			return &files.IOError{Path: from, Op: "move", Err: err}
+			return &format.IOError{Path: from, Op: "move", Err: err}
 		}
 	}
-	return errors.Join(files.SyncDir(aside), files.SyncDir(dir))
+	return errors.Join(format.SyncDir(aside), format.SyncDir(dir))
 }
 
 // removeTempFiles removes the partial files that remain after a crash while writing or restoring a
 // snapshot. Each may be as large as the state.
 func removeTempFiles(dir string) error {
-	left := []string{filepath.Join(dir, files.StateFile+restoreSuffix)}
+	left := []string{filepath.Join(dir, format.StateFile+restoreSuffix)}
 	own, err := os.ReadDir(dir)
 	if err != nil {
-		return &files.IOError{Path: dir, Op: "list", Err: err}
+		return &format.IOError{Path: dir, Op: "list", Err: err}
 	}
 	for _, e := range own {
-		for _, name := range []string{files.IdentityFile, files.WALFile} {
+		for _, name := range []string{format.IdentityFile, format.WALFile} {
 			if strings.HasPrefix(e.Name(), durable.TempPrefix(name)) {
 				left = append(left, filepath.Join(dir, e.Name()))
 			}
@@ -204,7 +204,7 @@ func removeTempFiles(dir string) error {
 	snaps := filepath.Join(dir, snapshots.SnapshotsDir)
 	entries, err := os.ReadDir(snaps)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return &files.IOError{Path: snaps, Op: "list", Err: err}
+		return &format.IOError{Path: snaps, Op: "list", Err: err}
 	}
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), snapshots.HalfSnapshot) {
@@ -213,7 +213,7 @@ func removeTempFiles(dir string) error {
 	}
 	for _, path := range left {
 		if err := os.RemoveAll(path); err != nil {
-			return &files.IOError{Path: path, Op: "remove", Err: err}
+			return &format.IOError{Path: path, Op: "remove", Err: err}
 		}
 	}
 	return nil
@@ -221,11 +221,11 @@ func removeTempFiles(dir string) error {
 
 // checkNoDataFiles fails if a directory that has no identity file contains a state file or a log.
 func (d *Dir) checkNoDataFiles() error {
-	for _, f := range []string{files.StateFile, files.RaftFile, files.WALFile} {
+	for _, f := range []string{format.StateFile, format.RaftFile, format.WALFile} {
 		if _, err := os.Lstat(filepath.Join(d.Path, f)); err == nil {
-			return &files.MissingError{Path: filepath.Join(d.Path, files.IdentityFile), Reason: "it is missing, but " + f + " is there", Remedy: files.RemedyWipe}
+			return &format.MissingError{Path: filepath.Join(d.Path, format.IdentityFile), Reason: "it is missing, but " + f + " is there", Remedy: format.RemedyWipe}
 		} else if !errors.Is(err, fs.ErrNotExist) {
-			return &files.IOError{Path: filepath.Join(d.Path, f), Op: "stat", Err: err}
+			return &format.IOError{Path: filepath.Join(d.Path, f), Op: "stat", Err: err}
 		}
 	}
 	return nil
@@ -234,12 +234,12 @@ func (d *Dir) checkNoDataFiles() error {
 // checkDataFilesExist fails if the state file or the log is missing. Starting without them would
 // make the node forget its vote or its reserved numbers. The log itself knows whether it needs raft.wal.
 func (d *Dir) checkDataFilesExist() error {
-	for _, f := range []string{files.StateFile, files.RaftFile} {
+	for _, f := range []string{format.StateFile, format.RaftFile} {
 		if _, err := os.Lstat(filepath.Join(d.Path, f)); err != nil {
 			if errors.Is(err, fs.ErrNotExist) {
-				return &files.MissingError{Path: filepath.Join(d.Path, f), Reason: "this node has run before, but the file is gone", Remedy: files.RemedyWipe}
+				return &format.MissingError{Path: filepath.Join(d.Path, f), Reason: "this node has run before, but the file is gone", Remedy: format.RemedyWipe}
 			}
-			return &files.IOError{Path: filepath.Join(d.Path, f), Op: "stat", Err: err}
+			return &format.IOError{Path: filepath.Join(d.Path, f), Op: "stat", Err: err}
 		}
 	}
 	return nil
@@ -254,20 +254,20 @@ func (d *Dir) checkStateIdentity(meta *state.Meta) error {
 	found := Identity{Cluster: meta.Genesis.Cluster, Set: meta.Genesis.Set, Node: d.identity.Node,
 		ClusterID: meta.Genesis.ClusterID, BootstrapID: meta.Genesis.BootstrapID}
 	err := found.Check(d.Path, d.identity)
-	var re *files.RefusedError
+	var re *format.RefusedError
 	if errors.As(err, &re) {
-		re.Path = filepath.Join(d.Path, files.StateFile)
-		re.Remedy = "it belongs to another node's directory: " + files.RemedyWipe
+		re.Path = filepath.Join(d.Path, format.StateFile)
+		re.Remedy = "it belongs to another node's directory: " + format.RemedyWipe
 	}
 	return err
 }
 
 // Missing returns the path of a file that was deleted or replaced since the directory was opened, or "".
 func (d *Dir) Missing() string {
-	opened := map[string]fs.FileInfo{files.RaftFile: d.logFile}
-	names := []string{files.RaftFile, files.StateFile, files.IdentityFile}
+	opened := map[string]fs.FileInfo{format.RaftFile: d.logFile}
+	names := []string{format.RaftFile, format.StateFile, format.IdentityFile}
 	if info := d.walFile.Load(); info != nil {
-		opened[files.WALFile], names = *info, append(names, files.WALFile)
+		opened[format.WALFile], names = *info, append(names, format.WALFile)
 	}
 	for _, name := range names {
 		path := filepath.Join(d.Path, name)

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
@@ -21,7 +21,7 @@ import (
 var testIdentity = Identity{Cluster: "c", Set: "s1", Node: "n1"}
 
 func writeForeignState(t *testing.T, dir string) {
-	path := filepath.Join(dir, files.StateFile)
+	path := filepath.Join(dir, format.StateFile)
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
@@ -88,10 +88,10 @@ func TestDataDirectoryPassesVerificationAndCanBeReopened(t *testing.T) {
 	if id := d.Identity(); !id.Joined || id.ClusterID != "id-1" {
 		t.Fatalf("%+v", id)
 	}
-	if _, err := Verify(dir); !errors.As(err, new(*files.InUseError)) {
+	if _, err := Verify(dir); !errors.As(err, new(*format.InUseError)) {
 		t.Fatalf("verify of a running node's directory: %v", err)
 	}
-	if _, err := OpenDir(dir, testIdentity, Options{}); !errors.As(err, new(*files.InUseError)) {
+	if _, err := OpenDir(dir, testIdentity, Options{}); !errors.As(err, new(*format.InUseError)) {
 		t.Fatalf("second open: %v", err)
 	}
 }
@@ -100,7 +100,7 @@ func TestOpenDirRemovesPartialFilesAfterCrash(t *testing.T) {
 	dir := populatedDir(t)
 	half := filepath.Join(dir, "snapshots", "2-300-1.tmp")
 	whole := filepath.Join(dir, "snapshots", "2-200-1")
-	restore := filepath.Join(dir, files.StateFile+".restore")
+	restore := filepath.Join(dir, format.StateFile+".restore")
 	for _, d := range []string{half, whole} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
 			t.Fatal(err)
@@ -171,26 +171,26 @@ func TestOpenDirRejectsForeignIncompleteOrCorruptDirectory(t *testing.T) {
 		as    any
 		says  string
 	}{
-		"another cluster":    {keep, other(func(i *Identity) { i.Cluster = "x" }), new(*files.RefusedError), `cluster is "c", want "x"`},
-		"another set":        {keep, other(func(i *Identity) { i.Set = "x" }), new(*files.RefusedError), `set is "s1"`},
-		"another node":       {keep, other(func(i *Identity) { i.Node = "x" }), new(*files.RefusedError), `node is "n1"`},
-		"another cluster id": {keep, other(func(i *Identity) { i.ClusterID = "x" }), new(*files.RefusedError), `cluster id is "id-1"`},
-		"newer format":       {edit(files.IdentityFile, replace(`"format": 4`, `"format": 6, "more": 1`)), testIdentity, new(*files.RefusedError), `format is "6", want "5"`},
-		"identity torn":      {edit(files.IdentityFile, half), testIdentity, new(*files.CorruptError), "not an identity"},
-		"identity gone":      {remove(files.IdentityFile), testIdentity, new(*files.MissingError), "state.db is there"},
-		"state gone":         {remove(files.StateFile), testIdentity, new(*files.MissingError), "run before"},
-		"log gone":           {remove(files.RaftFile), testIdentity, new(*files.MissingError), "run before"},
-		"state empty":        {edit(files.StateFile, empty), testIdentity, new(*files.CorruptError), "it is empty"},
-		"log empty":          {edit(files.RaftFile, empty), testIdentity, new(*files.CorruptError), "it is empty"},
-		"state cut":          {edit(files.StateFile, cut), testIdentity, new(*files.CorruptError), "cut short"},
-		"log cut":            {edit(files.RaftFile, cut), testIdentity, new(*files.CorruptError), "cut short"},
-		"state noise":        {edit(files.StateFile, noise), testIdentity, new(*files.CorruptError), "header"},
-		"log noise":          {edit(files.RaftFile, noise), testIdentity, new(*files.CorruptError), "header"},
-		"state pages zeroed": {edit(files.StateFile, zeroPages), testIdentity, new(*files.CorruptError), files.StateFile},
-		"log pages zeroed":   {edit(files.RaftFile, zeroPages), testIdentity, new(*files.CorruptError), files.RaftFile},
-		"state edited":       {edit(files.StateFile, replace("id-1", "id-2")), testIdentity, new(*files.CorruptError), "meta"},
-		"identity edited":    {edit(files.IdentityFile, replace("id-1", "id-2")), testIdentity, new(*files.CorruptError), "checksum"},
-		"state of another":   {writeForeignState, testIdentity, new(*files.RefusedError), "cluster id"},
+		"another cluster":    {keep, other(func(i *Identity) { i.Cluster = "x" }), new(*format.RefusedError), `cluster is "c", want "x"`},
+		"another set":        {keep, other(func(i *Identity) { i.Set = "x" }), new(*format.RefusedError), `set is "s1"`},
+		"another node":       {keep, other(func(i *Identity) { i.Node = "x" }), new(*format.RefusedError), `node is "n1"`},
+		"another cluster id": {keep, other(func(i *Identity) { i.ClusterID = "x" }), new(*format.RefusedError), `cluster id is "id-1"`},
+		"newer format":       {edit(format.IdentityFile, replace(`"format": 4`, `"format": 6, "more": 1`)), testIdentity, new(*format.RefusedError), `format is "6", want "5"`},
+		"identity torn":      {edit(format.IdentityFile, half), testIdentity, new(*format.CorruptError), "not an identity"},
+		"identity gone":      {remove(format.IdentityFile), testIdentity, new(*format.MissingError), "state.db is there"},
+		"state gone":         {remove(format.StateFile), testIdentity, new(*format.MissingError), "run before"},
+		"log gone":           {remove(format.RaftFile), testIdentity, new(*format.MissingError), "run before"},
+		"state empty":        {edit(format.StateFile, empty), testIdentity, new(*format.CorruptError), "it is empty"},
+		"log empty":          {edit(format.RaftFile, empty), testIdentity, new(*format.CorruptError), "it is empty"},
+		"state cut":          {edit(format.StateFile, cut), testIdentity, new(*format.CorruptError), "cut short"},
+		"log cut":            {edit(format.RaftFile, cut), testIdentity, new(*format.CorruptError), "cut short"},
+		"state noise":        {edit(format.StateFile, noise), testIdentity, new(*format.CorruptError), "header"},
+		"log noise":          {edit(format.RaftFile, noise), testIdentity, new(*format.CorruptError), "header"},
+		"state pages zeroed": {edit(format.StateFile, zeroPages), testIdentity, new(*format.CorruptError), format.StateFile},
+		"log pages zeroed":   {edit(format.RaftFile, zeroPages), testIdentity, new(*format.CorruptError), format.RaftFile},
+		"state edited":       {edit(format.StateFile, replace("id-1", "id-2")), testIdentity, new(*format.CorruptError), "meta"},
+		"identity edited":    {edit(format.IdentityFile, replace("id-1", "id-2")), testIdentity, new(*format.CorruptError), "checksum"},
+		"state of another":   {writeForeignState, testIdentity, new(*format.RefusedError), "cluster id"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := populatedDir(t)
@@ -204,7 +204,7 @@ func TestOpenDirRejectsForeignIncompleteOrCorruptDirectory(t *testing.T) {
 			if !errors.As(err, c.as) || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), dir) {
 				t.Fatalf("got %T %v\nwant %T saying %q", err, err, c.as, c.says)
 			}
-			if _, verr := Verify(dir); errors.As(err, new(*files.CorruptError)) && verr == nil {
+			if _, verr := Verify(dir); errors.As(err, new(*format.CorruptError)) && verr == nil {
 				t.Error("it verifies all the same")
 			}
 			if after := sizes(t, dir); after != before {

@@ -31,7 +31,7 @@
 // If a branch page of state.db is corrupted at run time so that it points to itself, bbolt follows
 // the cycle until the process crashes. The next start then rejects the file.
 //
-// Subpackage files reads and writes the individual files, raftlog is the Raft log, and snapshots is
+// Subpackage format reads and writes the individual files, raftlog is the Raft log, and snapshots is
 // the snapshot stream.
 //
 // This package does not interpret commands (see storesvr/state). The Raft log, not state.db, makes

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 // Limits on the number of blocks per flush transaction. Large transactions use much memory and
@@ -76,7 +76,7 @@ func (f *flush) step() (pause time.Duration, err error) {
 }
 
 func (f *flush) transact(blocks int) error {
-	if err := f.s.update(func(tx *files.Tx) error { return f.write(tx, blocks, f.s.runs) }); err != nil {
+	if err := f.s.update(func(tx *format.Tx) error { return f.write(tx, blocks, f.s.runs) }); err != nil {
 		return err
 	}
 	f.noteProgress()
@@ -85,7 +85,7 @@ func (f *flush) transact(blocks int) error {
 
 // write rewrites up to the given number of blocks. After the last one, it leaves only the runs that
 // are newer than this flush in the journal.
-func (f *flush) write(tx *files.Tx, blocks int, newer []*run) error {
+func (f *flush) write(tx *format.Tx, blocks int, newer []*run) error {
 	if err := f.merge(tx, blocks); err != nil || f.next.more() {
 		return err
 	}
@@ -113,11 +113,11 @@ func (f *flush) noteProgress() {
 }
 
 // usedBytes estimates the size of a file without its free pages and its journal.
-func usedBytes(tx *files.Tx, journal journalSum) int {
+func usedBytes(tx *format.Tx, journal journalSum) int {
 	return int(tx.Size()) - tx.DB().Stats().FreeAlloc - int(journal.chunks)*runChunkBytes
 }
 
-func (f *flush) merge(tx *files.Tx, blocks int) error {
+func (f *flush) merge(tx *format.Tx, blocks int) error {
 	// Read through a separate transaction, because a bbolt cursor cannot move backward across a
 	// page emptied in the same transaction.
 	before, err := f.s.begin()
@@ -128,7 +128,7 @@ func (f *flush) merge(tx *files.Tx, blocks int) error {
 	if f.s.readsFromDisk() {
 		before.ReadAhead(f.nextBlocks(blocks), true, nil)
 	}
-	r, w := files.ReadChain(before), files.ChangeChain(tx)
+	r, w := format.ReadChain(before), format.ChangeChain(tx)
 	// Never visit a block of keys twice in one transaction, because the second read would miss the
 	// uncommitted changes.
 	for keys := blocks * keysPerBlock; blocks > 0 && keys > 0 && f.next.more(); blocks, keys = blocks-1, keys-len(f.changed) {
@@ -141,7 +141,7 @@ func (f *flush) merge(tx *files.Tx, blocks int) error {
 }
 
 // nextBlocks returns the keys of the changes that a transaction of the given size may reach.
-func (f *flush) nextBlocks(blocks int) (keys []files.Seek) {
+func (f *flush) nextBlocks(blocks int) (keys []format.Seek) {
 	const changesPerBlock = 8
 	ahead := changesFrom(f.runs, f.next.key)
 	for ; ahead.more() && len(keys) < blocks*changesPerBlock; ahead.advance() {
@@ -151,7 +151,7 @@ func (f *flush) nextBlocks(blocks int) (keys []files.Seek) {
 }
 
 // mergeBlock applies pending changes, up to the given limit, to one block of keys.
-func (f *flush) mergeBlock(r *files.Chain, w *files.ChainWriter, id blockID, limit int) error {
+func (f *flush) mergeBlock(r *format.Chain, w *format.ChainWriter, id blockID, limit int) error {
 	if err := r.SeekFloor(id.key()); err != nil {
 		return err
 	}

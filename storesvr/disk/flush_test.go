@@ -12,7 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/requestlog"
 )
@@ -203,7 +203,7 @@ func TestOpenRejectsDamagedFlushJournal(t *testing.T) {
 	for name, damage := range map[string]func(*bbolt.Tx) error{
 		"lost bucket": func(tx *bbolt.Tx) error { return tx.DeleteBucket(bucketJournal) },
 		"lost bucket and checksum": func(tx *bbolt.Tx) error {
-			return errors.Join(tx.DeleteBucket(bucketJournal), tx.Bucket(files.BucketMeta).Delete(keyJournal))
+			return errors.Join(tx.DeleteBucket(bucketJournal), tx.Bucket(format.BucketMeta).Delete(keyJournal))
 		},
 		"lost chunk":  func(tx *bbolt.Tx) error { return tx.Bucket(bucketJournal).Delete(second) },
 		"short chunk": func(tx *bbolt.Tx) error { return tx.Bucket(bucketJournal).Put(second, []byte{1}) },
@@ -217,10 +217,10 @@ func TestOpenRejectsDamagedFlushJournal(t *testing.T) {
 			s := openTest(t, t.TempDir(), Options{})
 			scatter(testenv.Rand(3, 4), s, state.NewMapKeys())
 			dir := crashAfterStep(t, manualFlush(t, s, 1, testMeta()))
-			db, err := files.OpenBolt(filepath.Join(dir, files.StateFile), stateOptions())
+			db, err := format.OpenBolt(filepath.Join(dir, format.StateFile), stateOptions())
 			noError(t, err)
 			noError(t, errors.Join(db.Update(damage), db.Close()))
-			if _, err := Open(dir, Options{}); !errors.As(err, new(*files.CorruptError)) {
+			if _, err := Open(dir, Options{}); !errors.As(err, new(*format.CorruptError)) {
 				t.Fatalf("Open: %v", err)
 			}
 		})
@@ -241,7 +241,7 @@ func TestBulkLoadOfNamedKeysStaysWithinMemoryAndDiskLimits(t *testing.T) {
 	}
 	noError(t, s.Flush(t.Context(), keys, testMeta()))
 	noError(t, s.db.View(func(tx *bbolt.Tx) error {
-		if perKey := tx.Bucket(files.BucketRecords).Stats().LeafAlloc / keys; perKey > 40 {
+		if perKey := tx.Bucket(format.BucketRecords).Stats().LeafAlloc / keys; perKey > 40 {
 			t.Errorf("%d bytes of pages per name, want at most 40", perKey)
 		}
 		if tx.Bucket(bucketJournal) != nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -45,7 +45,7 @@ func FuzzSnapshot(f *testing.F) {
 		if err == nil != c.finished {
 			t.Fatalf("finished %v, %v", c.finished, err)
 		}
-		var se *files.SnapshotError
+		var se *format.SnapshotError
 		if err != nil && !errors.As(err, &se) {
 			t.Fatalf("%T %v", err, err)
 		}

@@ -13,13 +13,13 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/internal/upgrade"
-	"github.com/seqsvr/seqsvr/storesvr/disk/internal/wal"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
+	"github.com/seqsvr/seqsvr/storesvr/disk/upgrade"
+	"github.com/seqsvr/seqsvr/storesvr/disk/wal"
 )
 
 // FormatVersion is the format of the data directory, which covers the identity file and the log's
-// framing. The state file has its own version, files.StateFormat.
+// framing. The state file has its own version, format.StateFormat.
 const FormatVersion = 4
 
 // isCurrent reports whether a directory of the given format is used without a conversion. The two
@@ -76,18 +76,18 @@ func (id Identity) checksum() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("encode identity: %w", err)
 	}
-	return fmt.Sprintf("%08x", crc32.Checksum(b, files.Castagnoli)), nil
+	return fmt.Sprintf("%08x", crc32.Checksum(b, format.Castagnoli)), nil
 }
 
 // LoadIdentity reads dir's identity; ok is false when there is none.
 func LoadIdentity(dir string) (id Identity, ok bool, err error) {
-	path := filepath.Join(dir, files.IdentityFile)
+	path := filepath.Join(dir, format.IdentityFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Identity{}, false, nil
 	}
 	if err != nil {
-		return Identity{}, false, &files.IOError{Path: path, Op: "read", Err: err}
+		return Identity{}, false, &format.IOError{Path: path, Op: "read", Err: err}
 	}
 	// Check the format version before decoding the rest, so that a newer file is not reported as
 	// corrupt.
@@ -95,10 +95,10 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 		Format int `json:"format"`
 	}
 	if err := json.Unmarshal(b, &f); err != nil {
-		return Identity{}, false, &files.CorruptError{Path: path, What: "not an identity", Err: err}
+		return Identity{}, false, &format.CorruptError{Path: path, What: "not an identity", Err: err}
 	}
 	if !isCurrent(f.Format) && !upgrade.Supports(f.Format) {
-		return Identity{}, false, files.WrongFormat(path, f.Format, wal.DirectoryFormat)
+		return Identity{}, false, format.WrongFormat(path, f.Format, wal.DirectoryFormat)
 	}
 	var whole identityFile
 	d := json.NewDecoder(bytes.NewReader(b))
@@ -109,11 +109,11 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 	} else if err == nil {
 		var sum string
 		if sum, err = whole.checksum(); err == nil && sum != whole.Checksum {
-			err = files.ErrChecksum
+			err = format.ErrChecksum
 		}
 	}
 	if err != nil {
-		return Identity{}, false, &files.CorruptError{Path: path, What: "not an identity", Err: err}
+		return Identity{}, false, &format.CorruptError{Path: path, What: "not an identity", Err: err}
 	}
 	return whole.Identity, true, nil
 }
@@ -121,7 +121,7 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 // Check returns an error if the identity differs from the expected one. The cluster ID and
 // bootstrap ID are compared only if both sides have them.
 func (id Identity) Check(dir string, want Identity) error {
-	path := filepath.Join(dir, files.IdentityFile)
+	path := filepath.Join(dir, format.IdentityFile)
 	const remedy = "correct the setting, or point the node at its own directory"
 	for _, c := range []struct{ what, found, want string }{
 		{"cluster", id.Cluster, want.Cluster},
@@ -129,7 +129,7 @@ func (id Identity) Check(dir string, want Identity) error {
 		{"node", id.Node, want.Node},
 	} {
 		if c.found != c.want {
-			return &files.RefusedError{Path: path, What: c.what, Found: c.found, Want: c.want, Remedy: remedy}
+			return &format.RefusedError{Path: path, What: c.what, Found: c.found, Want: c.want, Remedy: remedy}
 		}
 	}
 	for _, c := range []struct{ what, found, want string }{
@@ -137,7 +137,7 @@ func (id Identity) Check(dir string, want Identity) error {
 		{"founding", id.BootstrapID, want.BootstrapID},
 	} {
 		if c.found != "" && c.want != "" && c.found != c.want {
-			return &files.RefusedError{Path: path, What: c.what, Found: c.found, Want: c.want, Remedy: remedy}
+			return &format.RefusedError{Path: path, What: c.what, Found: c.found, Want: c.want, Remedy: remedy}
 		}
 	}
 	return nil
@@ -153,7 +153,7 @@ func (id Identity) Save(dir string) error {
 	if err != nil {
 		return fmt.Errorf("encode identity: %w", err)
 	}
-	return files.WriteAtomic(filepath.Join(dir, files.IdentityFile), append(b, '\n'))
+	return format.WriteAtomic(filepath.Join(dir, format.IdentityFile), append(b, '\n'))
 }
 
 const marksMax = 16

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 // The journal holds the changes that are not merged into the blocks yet, as the chunks of a series of
@@ -26,7 +26,7 @@ var errJournal = errors.New("incomplete or damaged")
 type journalSum struct{ chunks, crc uint32 }
 
 func (s *journalSum) add(chunk []byte) {
-	s.chunks, s.crc = s.chunks+1, crc32.Update(s.crc, files.Castagnoli, chunk)
+	s.chunks, s.crc = s.chunks+1, crc32.Update(s.crc, format.Castagnoli, chunk)
 }
 
 func (s *journalSum) encode() []byte {
@@ -77,13 +77,13 @@ type journal struct {
 // unmergedMax is how many of the journal's runs are merged in one pass.
 const unmergedMax = 8
 
-func readJournal(path string, tx *files.Tx) (*journal, error) {
+func readJournal(path string, tx *format.Tx) (*journal, error) {
 	meta := func(key []byte) []byte { // nil if missing or damaged
-		value, _ := files.Unseal(key, tx.Bucket(files.BucketMeta).Get(key))
+		value, _ := format.Unseal(key, tx.Bucket(format.BucketMeta).Get(key))
 		return value
 	}
 	j := &journal{}
-	if bytes.Equal(meta(files.KeyFormat), binary.LittleEndian.AppendUint32(nil, formatWithoutJournal)) {
+	if bytes.Equal(meta(format.KeyFormat), binary.LittleEndian.AppendUint32(nil, formatWithoutJournal)) {
 		return j, nil
 	}
 	var err error
@@ -94,7 +94,7 @@ func readJournal(path string, tx *files.Tx) (*journal, error) {
 		err = errJournal
 	}
 	if err != nil {
-		return nil, &files.CorruptError{Path: path, What: "flush journal", Err: err}
+		return nil, &format.CorruptError{Path: path, What: "flush journal", Err: err}
 	}
 	j.merge()
 	return j, nil

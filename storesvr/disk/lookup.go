@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -27,8 +27,8 @@ type lastBlock struct {
 	key       terms.Key
 	// The transaction and its record reader stay open between lookups, because opening a
 	// transaction costs as much as a lookup.
-	tx      *files.Tx
-	records *files.Chain
+	tx      *format.Tx
+	records *format.Chain
 	// closeAfterRead makes each lookup close its read transaction. Otherwise, the idle transaction
 	// would block a flush that has to grow the file's memory mapping.
 	closeAfterRead bool
@@ -56,9 +56,9 @@ func (l *lastBlock) covers(id blockID) bool {
 }
 
 // load reads the block that holds a group, or would hold it.
-func (l *lastBlock) load(tx *files.Tx, id blockID) error {
+func (l *lastBlock) load(tx *format.Tx, id blockID) error {
 	if l.records == nil {
-		l.records = files.ReadChain(tx)
+		l.records = format.ReadChain(tx)
 	}
 	l.known = false
 	if err := l.records.SeekFloor(id.key()); err != nil {
@@ -94,9 +94,9 @@ func (l *lastBlock) find(k terms.Key) ([]byte, error) {
 }
 
 // read calls f in a read transaction. The caller must hold both s.dbMu and the mutex of s.last.
-func (s *Store) read(f func(*files.Tx) error) error {
+func (s *Store) read(f func(*format.Tx) error) error {
 	l := &s.last
-	err := files.Guard(s.path, "read", func() (err error) {
+	err := format.Guard(s.path, "read", func() (err error) {
 		if l.tx == nil {
 			if l.tx, err = s.begin(); err != nil {
 				return err
@@ -107,12 +107,12 @@ func (s *Store) read(f func(*files.Tx) error) error {
 	if err != nil || l.closeAfterRead {
 		l.end()
 	}
-	return files.BoltError(s.path, "read", err)
+	return format.BoltError(s.path, "read", err)
 }
 
 // begin opens a read transaction. The caller must hold s.dbMu, and either s.mu or s.last. This
 // keeps a flush from committing twice during the call, which would overwrite the header being read.
-func (s *Store) begin() (*files.Tx, error) {
+func (s *Store) begin() (*format.Tx, error) {
 	free := s.free.Load()
 	tx, err := s.db.Begin(false)
 	if err != nil {
@@ -120,15 +120,15 @@ func (s *Store) begin() (*files.Tx, error) {
 	}
 	switch {
 	case tx.ID() < free.Tx: // bbolt falls back to the older header if the newer one is damaged
-		err = files.ErrHeader(s.path)
+		err = format.ErrHeader(s.path)
 	case tx.ID() > free.Tx: // the cached list of free pages predates the latest commit
-		free, err = files.ReadFreePages(s.path, tx)
+		free, err = format.ReadFreePages(s.path, tx)
 	}
 	if err != nil {
 		_ = tx.Rollback()
 		return nil, err
 	}
-	return files.NewTx(tx, free), nil
+	return format.NewTx(tx, free), nil
 }
 
 func (s *Store) lookup(k terms.Key) (kr KeyRecord, known bool) {
@@ -138,7 +138,7 @@ func (s *Store) lookup(k terms.Key) (kr KeyRecord, known bool) {
 	l.Lock()
 	defer l.Unlock()
 	if id := blockOf(k); !l.covers(id) {
-		s.must(s.read(func(tx *files.Tx) error { return s.corrupt(k, l.load(tx, id)) }))
+		s.must(s.read(func(tx *format.Tx) error { return s.corrupt(k, l.load(tx, id)) }))
 	}
 	kept, err := l.find(k)
 	if kept != nil {
@@ -152,7 +152,7 @@ func (s *Store) corrupt(k terms.Key, err error) error {
 	if err == nil {
 		return nil
 	}
-	return &files.CorruptError{Path: s.path, What: "record of key " + k.String(), Err: err}
+	return &format.CorruptError{Path: s.path, What: "record of key " + k.String(), Err: err}
 }
 
 // Get returns a key's record and whether it exists.

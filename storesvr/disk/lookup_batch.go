@@ -5,7 +5,7 @@ import (
 	"math"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
@@ -15,7 +15,7 @@ type lookupBatch struct {
 	lookups []lookup
 	// candidates and seeks are buffers for the lookups that take part in one search.
 	candidates []*lookup
-	seeks      []files.Seek
+	seeks      []format.Seek
 }
 
 type lookup struct {
@@ -60,7 +60,7 @@ func (b *lookupBatch) isDense(fileBytes int64) bool {
 	return neighbours > len(b.lookups)/2
 }
 
-func (b *lookupBatch) searchBlocks(tx *files.Tx, fromDisk bool) {
+func (b *lookupBatch) searchBlocks(tx *format.Tx, fromDisk bool) {
 	b.candidates = b.candidates[:0]
 	b.seeks = b.seeks[:0]
 	for i := range b.lookups {
@@ -69,14 +69,14 @@ func (b *lookupBatch) searchBlocks(tx *files.Tx, fromDisk bool) {
 			b.seeks = append(b.seeks, seekOf(l.key))
 		}
 	}
-	tx.ReadAhead(b.seeks, fromDisk, func(i int, entry files.Link) {
+	tx.ReadAhead(b.seeks, fromDisk, func(i int, entry format.Link) {
 		l := b.candidates[i]
 		l.found = provenBy(&entry, l.key)
 	})
 }
 
 // searchInOrder reads each block once for all the consecutive keys that it covers.
-func (b *lookupBatch) searchInOrder(tx *files.Tx, block *lastBlock) error {
+func (b *lookupBatch) searchInOrder(tx *format.Tx, block *lastBlock) error {
 	for i := range b.lookups {
 		l := &b.lookups[i]
 		if l.isDone() {
@@ -96,12 +96,14 @@ func (b *lookupBatch) searchInOrder(tx *files.Tx, block *lastBlock) error {
 	return nil
 }
 
-func seekOf(k terms.Key) files.Seek { return files.Seek{Space: uint16(k.Space), Group: blockOf(k).no} }
+func seekOf(k terms.Key) format.Seek {
+	return format.Seek{Space: uint16(k.Space), Group: blockOf(k).no}
+}
 
 // provenBy returns what one verified block proves about a key, or the zero value if it proves nothing.
 // A block holds all keys from its first group to its last key, so a key that it lacks within that range
 // is absent. Outside the range, only the chain of entries can show that no block is lost.
-func provenBy(entry *files.Link, k terms.Key) recordChange {
+func provenBy(entry *format.Link, k terms.Key) recordChange {
 	block := openBlock(entry, k.Space)
 	if block.group.no > blockOf(k).no {
 		return recordChange{}

@@ -11,7 +11,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -22,7 +22,7 @@ var newerHead = []byte{8: state.MaxVersion + 1}
 func requireNewer(t *testing.T, what string, err error) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), "written by a newer release") || strings.Contains(err.Error(), "corrupt") ||
-		strings.Contains(err.Error(), files.RemedyWipe) || errors.As(err, new(*files.SnapshotError)) || errors.As(err, new(*files.IOError)) {
+		strings.Contains(err.Error(), format.RemedyWipe) || errors.As(err, new(*format.SnapshotError)) || errors.As(err, new(*format.IOError)) {
 		t.Errorf("%s: %v", what, err)
 	}
 }
@@ -32,7 +32,7 @@ func TestStateFileOfANewerReleaseIsNotCalledCorrupt(t *testing.T) {
 	if err := Create(dir); err != nil {
 		t.Fatal(err)
 	}
-	db, err := files.OpenBolt(filepath.Join(dir, files.StateFile), stateOptions())
+	db, err := format.OpenBolt(filepath.Join(dir, format.StateFile), stateOptions())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func TestStateFileOfANewerReleaseIsNotCalledCorrupt(t *testing.T) {
 func TestSnapshotOfANewerReleaseIsNotCalledDamaged(t *testing.T) {
 	const snapshotVersion, chunkHead = 2, 1
 	chunk := binary.LittleEndian.AppendUint32([]byte{chunkHead}, uint32(len(newerHead)))
-	chunk = binary.LittleEndian.AppendUint32(chunk, crc32.Update(crc32.Checksum(chunk, files.Castagnoli), files.Castagnoli, newerHead))
+	chunk = binary.LittleEndian.AppendUint32(chunk, crc32.Update(crc32.Checksum(chunk, format.Castagnoli), format.Castagnoli, newerHead))
 	stream := binary.LittleEndian.AppendUint32([]byte(snapshots.SnapshotMagic), snapshotVersion)
 	_, err := snapshots.NewSource(bytes.NewReader(append(append(stream, chunk...), newerHead...)))
 	requireNewer(t, "read", err)

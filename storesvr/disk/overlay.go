@@ -8,7 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -240,7 +240,7 @@ func (o *overlay) parcelsHaveGrown(size int) bool {
 
 // head holds the data that a checkpoint writes in addition to the changed keys.
 type head struct {
-	// encoded is the applied index and the metadata, in the format of files.EncodeHead.
+	// encoded is the applied index and the metadata, in the format of format.EncodeHead.
 	encoded  []byte
 	requests *requestLogs
 	parcels  parcels
@@ -249,7 +249,7 @@ type head struct {
 }
 
 func headOf(index uint64, meta *state.Meta) *head {
-	return &head{encoded: files.EncodeStoredHead(index, meta), requests: requestLogsOf(meta), parcels: maps.Clone(meta.Parcels)}
+	return &head{encoded: format.EncodeStoredHead(index, meta), requests: requestLogsOf(meta), parcels: maps.Clone(meta.Parcels)}
 }
 
 // freeze makes the active table immutable and starts a new one. It also schedules a checkpoint, unless

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 // Each part of a parcel is one entry, under its section and position. The meta bucket holds the
@@ -48,7 +48,7 @@ func (p parcels) write(tx *bbolt.Tx) error {
 		if tx.Bucket(bucketParcels) == nil {
 			return nil
 		}
-		return errors.Join(tx.DeleteBucket(bucketParcels), tx.Bucket(files.BucketMeta).Delete(keyParcels))
+		return errors.Join(tx.DeleteBucket(bucketParcels), tx.Bucket(format.BucketMeta).Delete(keyParcels))
 	}
 	bucket, err := tx.CreateBucketIfNotExists(bucketParcels)
 	if err != nil {
@@ -62,10 +62,10 @@ func (p parcels) write(tx *bbolt.Tx) error {
 		for i, part := range p[sec] {
 			count++
 			key := partKey(sec, i)
-			if stored, err := files.Unseal(key, bucket.Get(key)); err == nil && string(stored) == part {
+			if stored, err := format.Unseal(key, bucket.Get(key)); err == nil && string(stored) == part {
 				continue
 			}
-			if err := bucket.Put(key, files.Seal(key, []byte(part))); err != nil {
+			if err := bucket.Put(key, format.Seal(key, []byte(part))); err != nil {
 				return err
 			}
 		}
@@ -87,20 +87,20 @@ func (p parcels) deleteOthers(bucket *bbolt.Bucket) error {
 	return err
 }
 
-func readParcels(path string, tx *files.Tx) (parcels, error) {
-	sealed, bucket := tx.Bucket(files.BucketMeta).Get(keyParcels), tx.Bucket(bucketParcels)
+func readParcels(path string, tx *format.Tx) (parcels, error) {
+	sealed, bucket := tx.Bucket(format.BucketMeta).Get(keyParcels), tx.Bucket(bucketParcels)
 	if sealed == nil && bucket == nil {
 		return nil, nil
 	}
 	p := parcels{}
 	if err := p.read(sealed, bucket); err != nil {
-		return nil, &files.CorruptError{Path: path, What: "packed counters", Err: err}
+		return nil, &format.CorruptError{Path: path, What: "packed counters", Err: err}
 	}
 	return p, nil
 }
 
 func (p parcels) read(sealedCount []byte, bucket *bbolt.Bucket) error {
-	want, err := files.Unseal(keyParcels, sealedCount)
+	want, err := format.Unseal(keyParcels, sealedCount)
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (p parcels) read(sealedCount []byte, bucket *bbolt.Bucket) error {
 		if !ok || position != len(p[sec]) {
 			return fmt.Errorf("entry %x is out of place", key)
 		}
-		part, err := files.Unseal(key, sealed)
+		part, err := format.Unseal(key, sealed)
 		p[sec] = append(p[sec], string(part))
 		count++
 		return err

@@ -11,7 +11,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
 
@@ -90,9 +90,9 @@ func TestLostOrChangedPartOfAParcelIsDetected(t *testing.T) {
 		"first part": func(tx *bbolt.Tx) error { return tx.Bucket(bucketParcels).Delete(partKey(0, 0)) },
 		"last part":  func(tx *bbolt.Tx) error { return tx.Bucket(bucketParcels).Delete(partKey(0, 1)) },
 		"all parts":  func(tx *bbolt.Tx) error { return tx.DeleteBucket(bucketParcels) },
-		"count":      func(tx *bbolt.Tx) error { return tx.Bucket(files.BucketMeta).Delete(keyParcels) },
+		"count":      func(tx *bbolt.Tx) error { return tx.Bucket(format.BucketMeta).Delete(keyParcels) },
 		"swapped": func(tx *bbolt.Tx) error {
-			return tx.Bucket(bucketParcels).Put(partKey(0, 0), files.Seal(partKey(0, 1), []byte("b")))
+			return tx.Bucket(bucketParcels).Put(partKey(0, 0), format.Seal(partKey(0, 1), []byte("b")))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -103,7 +103,7 @@ func TestLostOrChangedPartOfAParcelIsDetected(t *testing.T) {
 				t.Fatal(err)
 			}
 			mustClose(t, s)
-			db, err := files.OpenBolt(filepath.Join(dir, files.StateFile), stateOptions())
+			db, err := format.OpenBolt(filepath.Join(dir, format.StateFile), stateOptions())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -112,7 +112,7 @@ func TestLostOrChangedPartOfAParcelIsDetected(t *testing.T) {
 			}
 			s = openTest(t, dir, Options{})
 			defer mustClose(t, s)
-			if _, _, err := s.Load(); !errors.As(err, new(*files.CorruptError)) {
+			if _, _, err := s.Load(); !errors.As(err, new(*format.CorruptError)) {
 				t.Errorf("loaded with %v", err)
 			}
 		})

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 )
 
@@ -45,7 +45,7 @@ func TestLogRefusesToTruncateCommittedEntries(t *testing.T) {
 	if got := log.Committed(); got != 8 {
 		t.Fatalf("committed up to %d", got)
 	}
-	var ce *files.CommittedError
+	var ce *format.CommittedError
 	if err := log.DeleteRange(8, 12); !errors.As(err, &ce) || ce.From != 8 || ce.Committed != 8 {
 		t.Fatalf("a committed entry was cut off: %v", err)
 	}
@@ -89,7 +89,7 @@ func TestVoteSurvivesRestart(t *testing.T) {
 // Entries that a new leader has replaced remain in the file's free pages, with valid checksums.
 func TestLogNeverReturnsOldVersionOfOverwrittenEntry(t *testing.T) {
 	dir := t.TempDir()
-	path := filepath.Join(dir, files.RaftFile)
+	path := filepath.Join(dir, format.RaftFile)
 	log := openLog(t, dir)
 	storeEntries(t, log, 1, 10)
 	before, err := os.ReadFile(path)
@@ -115,7 +115,7 @@ func TestLogNeverReturnsOldVersionOfOverwrittenEntry(t *testing.T) {
 	}
 	writeInto(t, path, before)
 	for _, i := range []uint64{5, 6} {
-		if err := log.GetLog(i, &l); !errors.As(err, new(*files.CorruptError)) {
+		if err := log.GetLog(i, &l); !errors.As(err, new(*format.CorruptError)) {
 			t.Errorf("entry %d of term %d was served: %v", i, l.Term, err)
 		}
 	}

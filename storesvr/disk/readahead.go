@@ -6,7 +6,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/prefetch"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 // A Raft entry looks up its keys one after another. In a large store, each lookup waits for memory
@@ -28,7 +28,7 @@ const (
 // diskPressure tells whether lookups need the disk. It is a leaky bucket, which the process's disk reads
 // fill and the lookups drain. It is guarded by the mutex of Store.last.
 type diskPressure struct {
-	// diskReads is the value of files.DiskReads before the last entry.
+	// diskReads is the value of format.DiskReads before the last entry.
 	diskReads int64
 	// level is in units of keys.
 	level int64
@@ -60,7 +60,7 @@ func (s *Store) ReadAhead(keys iter.Seq[terms.Key]) {
 	b := &s.batch
 	b.reset(keys)
 
-	diskReads := files.DiskReads()
+	diskReads := format.DiskReads()
 	s.last.Lock()
 	s.last.pressure.note(diskReads, len(b.lookups))
 	fromDisk := s.last.pressure.isHigh()
@@ -131,7 +131,7 @@ func (s *Store) searchFile(b *lookupBatch, pattern accessPattern) {
 	defer s.dbMu.RUnlock()
 	s.last.Lock()
 	defer s.last.Unlock()
-	_ = s.read(func(tx *files.Tx) error { // the single lookups report any damage
+	_ = s.read(func(tx *format.Tx) error { // the single lookups report any damage
 		if pattern == inKeyOrder {
 			return b.searchInOrder(tx, &s.last)
 		}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -112,7 +112,7 @@ func TestBlockProvesAbsenceOnlyWithinItsRange(t *testing.T) {
 	p.add(&KeyRecord{Key: key(10), Record: rec(1)})
 	p.add(&KeyRecord{Key: key(20), Record: rec(2)})
 	p.encode(blockOf(key(10)), p.items, blockBytes)
-	entry := files.Link{Key: blockOf(key(10)).key(), Value: p.block}
+	entry := format.Link{Key: blockOf(key(10)).key(), Value: p.block}
 	for k, want := range map[terms.Key]recordChange{
 		key(9):                            {},
 		key(10):                           {rec(1), present},

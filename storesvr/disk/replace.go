@@ -8,7 +8,7 @@ import (
 	"time"
 
 	durable "github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
 
@@ -27,7 +27,7 @@ const (
 // After a crash, dir holds either all old files or all new ones. Replace returns the subdirectory
 // to which it moved the old files. The callback must not call Dir.EnableWAL.
 func Replace(dir string, build func(empty string) error) (aside string, err error) {
-	lock, err := files.LockDir(dir)
+	lock, err := format.LockDir(dir)
 	if err != nil {
 		return "", err
 	}
@@ -42,7 +42,7 @@ func Replace(dir string, build func(empty string) error) (aside string, err erro
 	if err := build(filepath.Join(staging, newFilesDir)); err != nil {
 		return "", errors.Join(err, os.RemoveAll(staging))
 	}
-	if err := files.SyncDir(staging); err != nil {
+	if err := format.SyncDir(staging); err != nil {
 		return "", err
 	}
 	if err := moveIfPresent(staging, filepath.Join(dir, committedDir)); err != nil {
@@ -60,7 +60,7 @@ func ReplaceIsUnfinished(dir string) bool {
 
 // FinishReplace completes or discards an interrupted Replace. It fails if the store is running.
 func FinishReplace(dir string) error {
-	lock, err := files.LockDir(dir)
+	lock, err := format.LockDir(dir)
 	if err != nil {
 		return err
 	}
@@ -77,10 +77,10 @@ func finishReplace(dir string) (aside string, err error) {
 		return "", nil
 	}
 	// The new log has no raft.wal until its store runs, which it cannot do before this function is done.
-	if err := moveIfPresent(filepath.Join(dir, files.WALFile), filepath.Join(old, files.WALFile)); err != nil {
+	if err := moveIfPresent(filepath.Join(dir, format.WALFile), filepath.Join(old, format.WALFile)); err != nil {
 		return "", err
 	}
-	for _, name := range []string{files.StateFile, files.RaftFile, snapshots.SnapshotsDir, files.IdentityFile} {
+	for _, name := range []string{format.StateFile, format.RaftFile, snapshots.SnapshotsDir, format.IdentityFile} {
 		next := filepath.Join(old, newFilesDir, name)
 		if _, err := os.Lstat(next); errors.Is(err, fs.ErrNotExist) {
 			continue // An earlier attempt already moved this file.
@@ -104,7 +104,7 @@ func moveIfPresent(from, to string) error {
 	if err := os.Rename(from, to); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
-		return &files.IOError{Path: from, Op: "move", Err: err}
+		return &format.IOError{Path: from, Op: "move", Err: err}
 	}
-	return errors.Join(files.SyncDir(filepath.Dir(to)), files.SyncDir(filepath.Dir(from)))
+	return errors.Join(format.SyncDir(filepath.Dir(to)), format.SyncDir(filepath.Dir(from)))
 }

@@ -5,12 +5,12 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
 
 func TestReplacingDataFilesSurvivesCrashAtAnyStep(t *testing.T) {
-	names := []string{files.StateFile, files.RaftFile, snapshots.SnapshotsDir, files.IdentityFile}
+	names := []string{format.StateFile, format.RaftFile, snapshots.SnapshotsDir, format.IdentityFile}
 	fill := func(dir, text string) {
 		noError(t, os.MkdirAll(dir, 0o700))
 		for _, name := range names {
@@ -24,14 +24,14 @@ func TestReplacingDataFilesSurvivesCrashAtAnyStep(t *testing.T) {
 			}
 		}
 	}
-	renames := [][2]string{{stagingDir, committedDir}, {files.WALFile, filepath.Join(committedDir, files.WALFile)}}
+	renames := [][2]string{{stagingDir, committedDir}, {format.WALFile, filepath.Join(committedDir, format.WALFile)}}
 	for _, name := range names {
 		renames = append(renames, [2]string{name, filepath.Join(committedDir, name)}, [2]string{filepath.Join(committedDir, newFilesDir, name), name})
 	}
 	for done := range len(renames) + 1 {
 		dir := t.TempDir()
 		fill(dir, "old")
-		noError(t, os.WriteFile(filepath.Join(dir, files.WALFile), nil, 0o600))
+		noError(t, os.WriteFile(filepath.Join(dir, format.WALFile), nil, 0o600))
 		fill(filepath.Join(dir, stagingDir, newFilesDir), "new")
 		for _, r := range renames[:done] {
 			noError(t, os.Rename(filepath.Join(dir, r[0]), filepath.Join(dir, r[1])))
@@ -44,11 +44,11 @@ func TestReplacingDataFilesSurvivesCrashAtAnyStep(t *testing.T) {
 		}
 		if done == 0 {
 			holds(done, dir, "old")
-			noError(t, os.Remove(filepath.Join(dir, files.WALFile)))
+			noError(t, os.Remove(filepath.Join(dir, format.WALFile)))
 			continue
 		}
 		holds(done, dir, "new")
 		holds(done, aside[0], "old")
-		noError(t, os.Remove(filepath.Join(aside[0], files.WALFile)))
+		noError(t, os.Remove(filepath.Join(aside[0], format.WALFile)))
 	}
 }

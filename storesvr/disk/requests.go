@@ -6,7 +6,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/requestlog"
 )
@@ -44,13 +44,13 @@ func (p requestsPlace) write(tx *bbolt.Tx, l *requestlog.Log) error {
 	header := []byte(p.header)
 	var stored requestlog.Header
 	var entries uint64
-	if sealed := tx.Bucket(files.BucketMeta).Get(header); sealed != nil {
-		head, err := files.Unseal(header, sealed)
+	if sealed := tx.Bucket(format.BucketMeta).Get(header); sealed != nil {
+		head, err := format.Unseal(header, sealed)
 		if err == nil {
 			stored, entries, err = requestlog.ParseHead(head)
 		}
 		if err != nil {
-			return &files.CorruptError{Path: tx.DB().Path(), What: "request IDs", Err: err}
+			return &format.CorruptError{Path: tx.DB().Path(), What: "request IDs", Err: err}
 		}
 	}
 	bucket, err := tx.CreateBucketIfNotExists(bucketRequests)
@@ -65,14 +65,14 @@ func (p requestsPlace) write(tx *bbolt.Tx, l *requestlog.Log) error {
 	}
 	for n := max(unfinished, l.First); n < l.First+uint64(len(l.Chunks)); n++ {
 		key, c := p.chunkKey(n), &l.Chunks[n-l.First]
-		if err := bucket.Put(key, files.Seal(key, c.Append(make([]byte, 0, len(c.Entries)*requestlog.EntryBytes+32)))); err != nil {
+		if err := bucket.Put(key, format.Seal(key, c.Append(make([]byte, 0, len(c.Entries)*requestlog.EntryBytes+32)))); err != nil {
 			return err
 		}
 	}
 	return putMeta(tx, header, l.AppendHead(nil))
 }
 
-func readRequests(path string, tx *files.Tx, m *state.Meta) (err error) {
+func readRequests(path string, tx *format.Tx, m *state.Meta) (err error) {
 	if m.Requests, err = placeOfRequests.read(path, tx); err != nil {
 		return err
 	}
@@ -80,22 +80,22 @@ func readRequests(path string, tx *files.Tx, m *state.Meta) (err error) {
 	return err
 }
 
-func (p requestsPlace) read(path string, tx *files.Tx) (l requestlog.Log, err error) {
+func (p requestsPlace) read(path string, tx *format.Tx) (l requestlog.Log, err error) {
 	header := []byte(p.header)
-	head, bucket := tx.Bucket(files.BucketMeta).Get(header), tx.Bucket(bucketRequests)
+	head, bucket := tx.Bucket(format.BucketMeta).Get(header), tx.Bucket(bucketRequests)
 	switch {
 	case head == nil && !p.hasChunks(bucket):
 		return l, nil
 	case bucket == nil:
 		err = errors.New("their bucket is missing")
 	default:
-		head, err = files.Unseal(header, head)
+		head, err = format.Unseal(header, head)
 	}
 	if err == nil {
-		l, err = requestlog.Parse(head, func(n uint64) ([]byte, error) { return files.Unseal(p.chunkKey(n), bucket.Get(p.chunkKey(n))) })
+		l, err = requestlog.Parse(head, func(n uint64) ([]byte, error) { return format.Unseal(p.chunkKey(n), bucket.Get(p.chunkKey(n))) })
 	}
 	if err != nil {
-		return l, &files.CorruptError{Path: path, What: "request IDs", Err: err}
+		return l, &format.CorruptError{Path: path, What: "request IDs", Err: err}
 	}
 	return l, nil
 }

@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -37,7 +37,7 @@ func (s *Store) Restore(r io.Reader, check func(applied uint64, meta *state.Meta
 func (s *Store) Stage(r io.Reader, check func(applied uint64, meta *state.Meta) error) (sum snapshots.Summary, swap func() error, err error) {
 	tmp := s.path + restoreSuffix
 	if err := os.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return sum, nil, &files.IOError{Path: tmp, Op: "remove", Err: err}
+		return sum, nil, &format.IOError{Path: tmp, Op: "remove", Err: err}
 	}
 	if sum, err = buildState(tmp, r, check); err != nil {
 		// If this removal fails, the next restore removes the partial file.
@@ -52,13 +52,13 @@ func (s *Store) swap(tmp string) error {
 	defer s.dbMu.Unlock()
 	s.last.invalidate(false)
 	if err := os.Rename(tmp, s.path); err != nil {
-		return &files.IOError{Path: s.path, Op: "rename", Err: err}
+		return &format.IOError{Path: s.path, Op: "rename", Err: err}
 	}
 	// The file has already been replaced, so any error from here on is fatal. Continuing would mix
 	// old and new state.
-	err := files.SyncDir(filepath.Dir(s.path))
+	err := format.SyncDir(filepath.Dir(s.path))
 	var db *bbolt.DB
-	var free *files.FreePages
+	var free *format.FreePages
 	if err == nil {
 		db, free, err = openState(s.path)
 	}
@@ -82,7 +82,7 @@ func (s *Store) swap(tmp string) error {
 	s.wg.Go(func() {
 		readers.Wait()
 		if err := old.Close(); err != nil {
-			s.fail(&files.IOError{Path: s.path, Op: "close the replaced file", Err: err})
+			s.fail(&format.IOError{Path: s.path, Op: "close the replaced file", Err: err})
 		}
 	})
 	return nil
@@ -91,7 +91,7 @@ func (s *Store) swap(tmp string) error {
 func buildState(path string, r io.Reader, check func(uint64, *state.Meta) error) (sum snapshots.Summary, err error) {
 	o := stateOptions()
 	o.NoSync = true // the file is synced once, at the end
-	db, err := files.OpenBolt(path, o)
+	db, err := format.OpenBolt(path, o)
 	if err != nil {
 		return sum, err
 	}
@@ -105,9 +105,9 @@ func buildState(path string, r io.Reader, check func(uint64, *state.Meta) error)
 	if cerr := db.Close(); err == nil {
 		err = cerr
 	}
-	var se *files.SnapshotError
+	var se *format.SnapshotError
 	if err != nil && !errors.As(err, &se) {
-		err = files.BoltError(path, "restore", err)
+		err = format.BoltError(path, "restore", err)
 	}
 	return sum, err
 }
@@ -124,10 +124,10 @@ type builder struct {
 func (b *builder) Head(applied uint64, meta *state.Meta) error {
 	if b.check != nil {
 		if err := b.check(applied, meta); err != nil {
-			return &files.SnapshotError{What: "it is not for this node", Err: err}
+			return &format.SnapshotError{What: "it is not for this node", Err: err}
 		}
 	}
-	b.head, b.meta = files.EncodeStoredHead(applied, meta), meta
+	b.head, b.meta = format.EncodeStoredHead(applied, meta), meta
 	return nil
 }
 
@@ -147,8 +147,8 @@ func (b *builder) commit() error {
 	if len(b.keys.items) == 0 {
 		return nil
 	}
-	return files.BoltError(b.path, "restore", b.db.Update(func(tx *bbolt.Tx) error {
-		w := files.ChangeChain(files.NewTx(tx, nil))
+	return format.BoltError(b.path, "restore", b.db.Update(func(tx *bbolt.Tx) error {
+		w := format.ChangeChain(format.NewTx(tx, nil))
 		if err := b.keys.pack(blockOf(b.keys.items[0].key), func(id blockID, block []byte) error { return putBlock(w, id, block) }); err != nil {
 			return err
 		}
@@ -160,7 +160,7 @@ func (b *builder) Finish() error {
 	if err := b.commit(); err != nil {
 		return err
 	}
-	return files.BoltError(b.path, "restore", b.db.Update(func(tx *bbolt.Tx) error {
-		return errors.Join(requestLogsOf(b.meta).write(tx), parcels(b.meta.Parcels).write(tx), putMeta(tx, files.KeyState, b.head))
+	return format.BoltError(b.path, "restore", b.db.Update(func(tx *bbolt.Tx) error {
+		return errors.Join(requestLogsOf(b.meta).write(tx), parcels(b.meta.Parcels).write(tx), putMeta(tx, format.KeyState, b.head))
 	}))
 }

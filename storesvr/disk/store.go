@@ -16,8 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/seqsvr/seqsvr/internal/storemem"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/internal/newer"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -70,7 +69,7 @@ type Store struct {
 	// readers counts the open read transactions, which must end before the database is closed.
 	readers *sync.WaitGroup
 	// free lists db's free pages after the last flush.
-	free   atomic.Pointer[files.FreePages]
+	free   atomic.Pointer[format.FreePages]
 	last   lastBlock
 	writer writer
 	// fileBytes is the size of the file's pages as of the last transaction.
@@ -93,38 +92,38 @@ var _ state.Keys = (*Store)(nil)
 
 // Create creates an empty state.db in dir, or finishes initializing an existing one.
 func Create(dir string) error {
-	path := filepath.Join(dir, files.StateFile)
-	db, err := files.OpenBolt(path, stateOptions())
+	path := filepath.Join(dir, format.StateFile)
+	db, err := format.OpenBolt(path, stateOptions())
 	if err != nil {
 		return err
 	}
-	err = files.BoltError(path, "create", initState(db))
+	err = format.BoltError(path, "create", initState(db))
 	if cerr := db.Close(); err == nil {
-		err = files.BoltError(path, "close", cerr)
+		err = format.BoltError(path, "close", cerr)
 	}
 	if err != nil {
 		return err
 	}
-	return files.SyncDir(dir)
+	return format.SyncDir(dir)
 }
 
 // stateOptions makes bbolt store its freelist, so that opening need not scan every page. The extra
 // cost per write is acceptable, because transactions are large.
 func stateOptions() *bbolt.Options {
-	o := files.BoltOptions()
+	o := format.BoltOptions()
 	o.NoFreelistSync = false
 	return o
 }
 
 func initState(db *bbolt.DB) error {
 	return db.Update(func(tx *bbolt.Tx) error {
-		m, err := tx.CreateBucketIfNotExists(files.BucketMeta)
-		if err != nil || m.Get(files.KeyFormat) != nil {
+		m, err := tx.CreateBucketIfNotExists(format.BucketMeta)
+		if err != nil || m.Get(format.KeyFormat) != nil {
 			return err
 		}
-		b, err := tx.CreateBucket(files.BucketRecords)
+		b, err := tx.CreateBucket(format.BucketRecords)
 		if err == nil {
-			err = files.StartChain(b)
+			err = format.StartChain(b)
 		}
 		if err != nil {
 			return err
@@ -134,14 +133,14 @@ func initState(db *bbolt.DB) error {
 }
 
 func putMeta(tx *bbolt.Tx, key, value []byte) error {
-	return tx.Bucket(files.BucketMeta).Put(key, files.Seal(key, slices.Clip(value)))
+	return tx.Bucket(format.BucketMeta).Put(key, format.Seal(key, slices.Clip(value)))
 }
 
 // putHead writes the applied index and the metadata.
 func putHead(tx *bbolt.Tx, head []byte) error {
 	return errors.Join(
-		putMeta(tx, files.KeyFormat, binary.LittleEndian.AppendUint32(nil, files.StateFormat)),
-		putMeta(tx, files.KeyState, head))
+		putMeta(tx, format.KeyFormat, binary.LittleEndian.AppendUint32(nil, format.StateFormat)),
+		putMeta(tx, format.KeyState, head))
 }
 
 // Open opens dir's state.db, which must exist.
@@ -152,7 +151,7 @@ func Open(dir string, o Options) (*Store, error) {
 	if o.HardKeys <= 0 {
 		o.HardKeys = max(defaultHardKeys, 2*o.FlushKeys)
 	}
-	path := filepath.Join(dir, files.StateFile)
+	path := filepath.Join(dir, format.StateFile)
 	if err := checkStateFile(path); err != nil {
 		return nil, err
 	}
@@ -165,14 +164,14 @@ func Open(dir string, o Options) (*Store, error) {
 		path:    path,
 		db:      db,
 		readers: &sync.WaitGroup{},
-		mapped:  files.BoltMmapBytes,
+		mapped:  format.BoltMmapBytes,
 	}
-	err = files.Guard(path, "read", func() error {
-		return db.View(func(tx *bbolt.Tx) error { return s.loadJournal(files.NewTx(tx, free)) })
+	err = format.Guard(path, "read", func() error {
+		return db.View(func(tx *bbolt.Tx) error { return s.loadJournal(format.NewTx(tx, free)) })
 	})
 	if err != nil {
 		_ = db.Close()
-		return nil, files.BoltError(path, "read", err)
+		return nil, format.BoltError(path, "read", err)
 	}
 	s.open, s.close = context.WithCancel(context.Background())
 	s.free.Store(free)
@@ -181,7 +180,7 @@ func Open(dir string, o Options) (*Store, error) {
 }
 
 // loadJournal reads the unflushed changes. An interrupted flush starts again when it is due.
-func (s *Store) loadJournal(tx *files.Tx) error {
+func (s *Store) loadJournal(tx *format.Tx) error {
 	j, err := readJournal(s.path, tx)
 	if err != nil {
 		return err
@@ -193,11 +192,11 @@ func (s *Store) loadJournal(tx *files.Tx) error {
 }
 
 // openState opens a state file that has already been verified.
-func openState(path string) (db *bbolt.DB, free *files.FreePages, err error) {
-	if db, err = files.OpenBolt(path, stateOptions()); err != nil {
+func openState(path string) (db *bbolt.DB, free *format.FreePages, err error) {
+	if db, err = format.OpenBolt(path, stateOptions()); err != nil {
 		return nil, nil, err
 	}
-	if free, err = files.LastFreePages(path, db); err != nil {
+	if free, err = format.LastFreePages(path, db); err != nil {
 		_ = db.Close()
 		return nil, nil, err
 	}
@@ -207,72 +206,72 @@ func openState(path string) (db *bbolt.DB, free *files.FreePages, err error) {
 // checkStateFile verifies the whole file up front. Finding a bad page pointer only on first use
 // would be too late, because a flush might already have overwritten live pages.
 func checkStateFile(path string) error {
-	var last files.Link
-	format := -1
+	var last format.Link
+	number := -1
 	var bad, tooNew error
-	err := files.ReadPages(path, func(bucket string, key, value []byte) (err error) {
+	err := format.ReadPages(path, func(bucket string, key, value []byte) (err error) {
 		switch bucket {
-		case string(files.BucketMeta):
-			value, err = files.Unseal(key, value)
-			if err == nil && bytes.Equal(key, files.KeyFormat) && len(value) == 4 {
-				format = int(binary.LittleEndian.Uint32(value))
+		case string(format.BucketMeta):
+			value, err = format.Unseal(key, value)
+			if err == nil && bytes.Equal(key, format.KeyFormat) && len(value) == 4 {
+				number = int(binary.LittleEndian.Uint32(value))
 			}
-			if err == nil && bytes.Equal(key, files.KeyState) {
-				_, _, decoding := files.DecodeHead(value)
-				tooNew = newer.Error(path, decoding)
+			if err == nil && bytes.Equal(key, format.KeyState) {
+				_, _, decoding := format.DecodeHead(value)
+				tooNew = format.NewerError(path, decoding)
 			}
-		case string(files.BucketRecords):
+		case string(format.BucketRecords):
 			before := last
-			if last, err = files.OpenLink(key, value); err == nil && !bytes.Equal(key, files.ChainStart) {
+			if last, err = format.OpenLink(key, value); err == nil && !bytes.Equal(key, format.ChainStart) {
 				err = before.Follows(key)
 			}
 		case string(bucketJournal), string(bucketRequests), string(bucketParcels): // other functions verify these buckets
 		default:
-			err = files.ErrChain
+			err = format.ErrChain
 		}
 		if err != nil && bad == nil { // keep reading: the file may be in an unsupported format rather than corrupt
-			bad = &files.CorruptError{Path: path, What: fmt.Sprintf("an entry of %q", bucket), Err: err}
+			bad = &format.CorruptError{Path: path, What: fmt.Sprintf("an entry of %q", bucket), Err: err}
 		}
 		return nil
 	})
 	switch {
 	case err != nil:
 		return err
-	case format >= 0 && format != files.StateFormat && format != formatWithoutJournal:
-		return files.WrongFormat(path, format, files.StateFormat)
+	case number >= 0 && number != format.StateFormat && number != formatWithoutJournal:
+		return format.WrongFormat(path, number, format.StateFormat)
 	case tooNew != nil: // It may also have entries that this binary does not know.
 		return tooNew
 	case bad != nil:
 		return bad
-	case format < 0:
-		return &files.CorruptError{Path: path, What: "its format is missing"}
+	case number < 0:
+		return &format.CorruptError{Path: path, What: "its format is missing"}
 	case last.Key == nil || last.Follows(nil) != nil:
-		return &files.CorruptError{Path: path, What: "the end of its records", Err: files.ErrChain}
+		return &format.CorruptError{Path: path, What: "the end of its records", Err: format.ErrChain}
 	}
 	return nil
 }
 
 // undecodable returns the error for a value that has the right checksum, but cannot be decoded.
 func undecodable(path, what string, decoding error) error {
-	if err := newer.Error(path, decoding); err != nil {
+	if err := format.NewerError(path, decoding); err != nil {
 		return err
 	}
-	return &files.CorruptError{Path: path, What: what, Err: decoding}
+	return &format.CorruptError{Path: path, What: what, Err: decoding}
 }
 
-func readHead(path string, tx *files.Tx) (uint64, *state.Meta, error) {
-	sealed := tx.Bucket(files.BucketMeta).Get(files.KeyState)
-	v, err := files.Unseal(files.KeyState, sealed)
+func readHead(path string, tx *format.Tx) (uint64, *state.Meta, error) {
+	sealed := tx.Bucket(format.BucketMeta).Get(format.KeyState)
+	v, err := format.Unseal(format.KeyState, sealed)
 	if err == nil {
 		err = tx.Check(tx.Page(sealed))
 	}
 	if err != nil {
-		return 0, nil, &files.CorruptError{Path: path, What: "meta state", Err: err}
+		return 0, nil, &format.CorruptError{Path: path, What: "meta state", Err: err}
 	}
 	if len(v) == 0 {
 		return 0, nil, nil
 	}
-	applied, m, err := files.DecodeHead(v)
+	applied, m, err := format.DecodeHead(v)
 	if err != nil {
 		return 0, nil, undecodable(path, "meta state", err)
 	}
@@ -289,7 +288,7 @@ func (s *Store) Load() (applied uint64, meta *state.Meta, err error) {
 	defer s.dbMu.RUnlock()
 	s.last.Lock()
 	defer s.last.Unlock()
-	err = s.read(func(tx *files.Tx) error {
+	err = s.read(func(tx *format.Tx) error {
 		applied, meta, err = readHead(s.path, tx)
 		return err
 	})
@@ -358,7 +357,7 @@ func (s *Store) Close() error {
 		s.wg.Wait()
 		s.mu.Lock()
 		if s.err == nil {
-			s.err = &files.IOError{Path: s.path, Op: "use", Err: errClosed}
+			s.err = &format.IOError{Path: s.path, Op: "use", Err: errClosed}
 		}
 		s.signal()
 		s.mu.Unlock()
@@ -369,7 +368,7 @@ func (s *Store) Close() error {
 		s.dbMu.Lock()
 		defer s.dbMu.Unlock()
 		s.last.invalidate(true)
-		err = files.BoltError(s.path, "close", s.db.Close())
+		err = format.BoltError(s.path, "close", s.db.Close())
 	})
 	return err
 }

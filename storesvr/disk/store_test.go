@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 	"github.com/seqsvr/seqsvr/sets"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -389,7 +389,7 @@ func TestCachedReadTransactionDoesNotBlockFileGrowth(t *testing.T) {
 	o := stateOptions()
 	o.InitialMmapSize = 0
 	dir := t.TempDir()
-	small, err := files.OpenBolt(filepath.Join(dir, files.StateFile), o)
+	small, err := format.OpenBolt(filepath.Join(dir, format.StateFile), o)
 	if err == nil {
 		err = errors.Join(initState(small), small.Close())
 	}
@@ -401,7 +401,7 @@ func TestCachedReadTransactionDoesNotBlockFileGrowth(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.mapped = 32 << 10
-	if s.db, err = files.OpenBolt(s.path, o); err != nil {
+	if s.db, err = format.OpenBolt(s.path, o); err != nil {
 		t.Fatal(err)
 	}
 	for round := range uint64(4) {
@@ -439,7 +439,7 @@ func TestRestoreOfBadSnapshotKeepsOldState(t *testing.T) {
 	refuse := func(what string, bad []byte) {
 		t.Helper()
 		_, err := s.Restore(bytes.NewReader(bad), nil)
-		var se *files.SnapshotError
+		var se *format.SnapshotError
 		if !errors.As(err, &se) {
 			t.Fatalf("%s: %v, want a SnapshotError", what, err)
 		}
@@ -460,7 +460,7 @@ func TestRestoreOfBadSnapshotKeepsOldState(t *testing.T) {
 	if r, ok := s.Get(uid(77)); !ok || r != rec(7) {
 		t.Fatal("the old state is gone")
 	}
-	if _, err := os.Stat(filepath.Join(dir, files.StateFile+restoreSuffix)); !os.IsNotExist(err) {
+	if _, err := os.Stat(filepath.Join(dir, format.StateFile+restoreSuffix)); !os.IsNotExist(err) {
 		t.Fatalf("the failed restore left its file: %v", err)
 	}
 	if _, err := s.Restore(bytes.NewReader(good), nil); err != nil {
@@ -477,7 +477,7 @@ func TestFailedFlushIsReportedAndPreventsFurtherCommits(t *testing.T) {
 	s.db.Close() // every write fails from now on
 	s.Put(uid(1), rec(1))
 	s.Commit(1, testMeta())
-	var ie *files.IOError
+	var ie *format.IOError
 	if err := <-failed; !errors.As(err, &ie) {
 		t.Fatalf("%T %v", err, err)
 	}
@@ -539,7 +539,7 @@ func TestStoreDetectsRollbackOfStateFile(t *testing.T) {
 				}
 			}
 			writeInto(t, s.path, before)
-			if err := catchPanic(t, func() error { return use(s) }); !errors.As(err, new(*files.CorruptError)) {
+			if err := catchPanic(t, func() error { return use(s) }); !errors.As(err, new(*format.CorruptError)) {
 				t.Errorf("it went on with the older state: %v", err)
 			}
 		})

@@ -13,10 +13,10 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/internal/wal"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/disk/wal"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -40,7 +40,7 @@ func Verify(dir string) (Report, error) {
 		return rep, err
 	}
 	if !ok {
-		return rep, &files.MissingError{Path: filepath.Join(dir, files.IdentityFile), Reason: "there is none", Remedy: "name the directory of a StoreSvr"}
+		return rep, &format.MissingError{Path: filepath.Join(dir, format.IdentityFile), Reason: "there is none", Remedy: "name the directory of a StoreSvr"}
 	}
 	rep.Identity = id
 	err = WithCurrentFormat(dir, "", func(current string) error { return verifyFiles(current, dir, &rep) })
@@ -49,21 +49,21 @@ func Verify(dir string) (Report, error) {
 
 // VerifyState is like Verify, but checks only the state file.
 func VerifyState(dir string) (rep Report, err error) {
-	path := filepath.Join(dir, files.StateFile)
-	err = readOnly(path, func(tx *files.Tx) error { return verifyState(path, tx, &rep) })
+	path := filepath.Join(dir, format.StateFile)
+	err = readOnly(path, func(tx *format.Tx) error { return verifyState(path, tx, &rep) })
 	return rep, err
 }
 
 // verifyFiles checks the files in dir, which may be a converted copy of the original directory.
 func verifyFiles(dir, original string, rep *Report) error {
-	statePath := filepath.Join(dir, files.StateFile)
-	raftPath := filepath.Join(dir, files.RaftFile)
+	statePath := filepath.Join(dir, format.StateFile)
+	raftPath := filepath.Join(dir, format.RaftFile)
 	for _, path := range []string{statePath, raftPath} {
-		if err := files.CheckBolt(path); errors.Is(err, os.ErrNotExist) {
-			return &files.MissingError{Path: path, Reason: "the file is missing", Remedy: files.RemedyWipe}
+		if err := format.CheckBolt(path); errors.Is(err, os.ErrNotExist) {
+			return &format.MissingError{Path: path, Reason: "the file is missing", Remedy: format.RemedyWipe}
 		}
 	}
-	if err := readOnly(statePath, func(tx *files.Tx) error { return verifyState(statePath, tx, rep) }); err != nil {
+	if err := readOnly(statePath, func(tx *format.Tx) error { return verifyState(statePath, tx, rep) }); err != nil {
 		return err
 	}
 	if err := verifyLog(raftPath, rep); err != nil {
@@ -76,17 +76,17 @@ func verifyFiles(dir, original string, rep *Report) error {
 		}
 		what := fmt.Sprintf("its last entry is %d, but %d was applied", rep.LogLast, rep.Applied)
 		if rep.Identity.Format == wal.DirectoryFormat {
-			what += ", so this file or " + files.WALFile + " has lost a write"
+			what += ", so this file or " + format.WALFile + " has lost a write"
 		}
-		return &files.CorruptError{Path: raftPath, What: what}
+		return &format.CorruptError{Path: raftPath, What: what}
 	}
 	return nil
 }
 
 // readOnly verifies the pages of a state.db that no process has open, and then runs f in a read
 // transaction.
-func readOnly(path string, f func(*files.Tx) error) error {
-	db, err := files.OpenBolt(path, &bbolt.Options{ReadOnly: true, Timeout: files.BoltLockTimeout})
+func readOnly(path string, f func(*format.Tx) error) error {
+	db, err := format.OpenBolt(path, &bbolt.Options{ReadOnly: true, Timeout: format.BoltLockTimeout})
 	if err != nil {
 		return err
 	}
@@ -94,12 +94,12 @@ func readOnly(path string, f func(*files.Tx) error) error {
 	if err := checkStateFile(path); err != nil {
 		return err
 	}
-	return files.BoltError(path, "read", files.Guard(path, "its pages cannot be read", func() error {
-		return db.View(func(tx *bbolt.Tx) error { return f(files.NewTx(tx, nil)) })
+	return format.BoltError(path, "read", format.Guard(path, "its pages cannot be read", func() error {
+		return db.View(func(tx *bbolt.Tx) error { return f(format.NewTx(tx, nil)) })
 	}))
 }
 
-func verifyState(path string, tx *files.Tx, rep *Report) error {
+func verifyState(path string, tx *format.Tx, rep *Report) error {
 	applied, meta, err := readHead(path, tx)
 	if err != nil {
 		return err
@@ -123,12 +123,12 @@ func verifyState(path string, tx *files.Tx, rep *Report) error {
 			break
 		}
 		if len(st.Meta.Sections) == 0 {
-			return &files.CorruptError{Path: path, What: "keys without a bootstrapped state"}
+			return &format.CorruptError{Path: path, What: "keys without a bootstrapped state"}
 		}
 		if err := state.CheckKey(st, kr.Key, kr.Record, kr.Gaps); err != nil {
-			return &files.CorruptError{Path: path, What: "invariant", Err: err}
+			return &format.CorruptError{Path: path, What: "invariant", Err: err}
 		}
-		h.Write(codec.EncodeRecord(files.AppendKey(nil, kr.Key), kr.Record, kr.Gaps))
+		h.Write(codec.EncodeRecord(format.AppendKey(nil, kr.Key), kr.Record, kr.Gaps))
 		rep.Keys++
 	}
 	if err != nil {
@@ -137,7 +137,7 @@ func verifyState(path string, tx *files.Tx, rep *Report) error {
 	if meta != nil {
 		st.Keys = state.NewMapKeys()
 		if err := state.Check(st); err != nil {
-			return &files.CorruptError{Path: path, What: "invariant", Err: err}
+			return &format.CorruptError{Path: path, What: "invariant", Err: err}
 		}
 		h.Write(codec.EncodeMeta(nil, meta))
 	}

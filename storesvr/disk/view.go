@@ -6,7 +6,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -15,7 +15,7 @@ import (
 // that were in memory. Reading it does not block writes. It must be closed.
 type readView struct {
 	path string
-	tx   *files.Tx
+	tx   *format.Tx
 	// runs and then tables hold the unflushed changes, oldest first.
 	runs    []*run
 	tables  []*table
@@ -41,7 +41,7 @@ func (s *Store) openView(head *head) (m readView, err error) {
 		m.readers = s.readers
 		m.readers.Add(1)
 	}
-	return m, files.BoltError(s.path, "read", err)
+	return m, format.BoltError(s.path, "read", err)
 }
 
 // Close releases the view. It is idempotent.
@@ -73,7 +73,7 @@ func (v *View) Head() (uint64, *state.Meta) { return v.applied, &v.meta }
 // Each visits all keys in order.
 func (v *View) Each(f func(terms.Key, state.Record, []state.Gap) error) error {
 	var ferr error
-	err := files.Guard(v.path, "read", func() error {
+	err := format.Guard(v.path, "read", func() error {
 		c, err := v.from(terms.Key{})
 		for err == nil && ferr == nil {
 			var kr KeyRecord
@@ -153,7 +153,7 @@ const (
 // is complete. A page may be short or empty even if done is false.
 func (c *Cut) Read() (page []KeyRecord, next terms.Key, done bool) {
 	defer c.Close()
-	c.store.must(files.BoltError(c.path, "read", files.Guard(c.path, "read", func() (err error) {
+	c.store.must(format.BoltError(c.path, "read", format.Guard(c.path, "read", func() (err error) {
 		page, next, done, err = c.read()
 		return err
 	})))

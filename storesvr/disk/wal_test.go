@@ -12,10 +12,10 @@ import (
 
 	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/internal/wal"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/disk/wal"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -64,17 +64,17 @@ func TestDirectoryKeepsItsFormatUntilTheWALIsEnabled(t *testing.T) {
 	noError(t, d.Close())
 	d = openTestDir(t, d.Path)
 	defer d.Close()
-	expectNoFile(t, filepath.Join(d.Path, files.WALFile))
+	expectNoFile(t, filepath.Join(d.Path, format.WALFile))
 	if format := d.Identity().Format; format != 4 {
 		t.Errorf("format %d", format)
 	}
 }
 
 func TestEnablingTheWALSurvivesCrashAtAnyStep(t *testing.T) {
-	temporary := durable.TempPrefix(files.WALFile) + "123"
+	temporary := durable.TempPrefix(format.WALFile) + "123"
 	steps := []func(d *Dir) error{
 		func(d *Dir) error { return os.WriteFile(filepath.Join(d.Path, temporary), []byte("half"), 0o600) },
-		func(d *Dir) error { _, err := wal.Create(filepath.Join(d.Path, files.WALFile)); return err },
+		func(d *Dir) error { _, err := wal.Create(filepath.Join(d.Path, format.WALFile)); return err },
 		func(d *Dir) error { return d.SaveIdentity(func(id *Identity) { id.Format = wal.DirectoryFormat }) },
 		(*Dir).EnableWAL,
 	}
@@ -106,12 +106,12 @@ func TestEnablingTheWALSurvivesCrashAtAnyStep(t *testing.T) {
 func TestLostWALIsReported(t *testing.T) {
 	for name, lose := range map[string]func(path string) error{
 		"deleted":  os.Remove,
-		"replaced": func(path string) error { return os.Rename(filepath.Join(dirWithWAL(t), files.WALFile), path) },
+		"replaced": func(path string) error { return os.Rename(filepath.Join(dirWithWAL(t), format.WALFile), path) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := openTestDir(t, dirWithWAL(t))
 			noError(t, d.EnableWAL())
-			path := filepath.Join(d.Path, files.WALFile)
+			path := filepath.Join(d.Path, format.WALFile)
 			if missing := d.Missing(); missing != "" {
 				t.Errorf("%s is missing from an intact directory", missing)
 			}
@@ -133,10 +133,10 @@ func TestLostWALIsReported(t *testing.T) {
 
 func TestDirectoryWithOnlyAWALIsNotEmpty(t *testing.T) {
 	dir := dirWithWAL(t)
-	for _, name := range []string{files.IdentityFile, files.StateFile, files.RaftFile} {
+	for _, name := range []string{format.IdentityFile, format.StateFile, format.RaftFile} {
 		noError(t, os.Remove(filepath.Join(dir, name)))
 	}
-	if _, err := OpenDir(dir, testIdentity, Options{}); !errors.As(err, new(*files.MissingError)) {
+	if _, err := OpenDir(dir, testIdentity, Options{}); !errors.As(err, new(*format.MissingError)) {
 		t.Error(err)
 	}
 }
@@ -158,7 +158,7 @@ func TestDiscardedAndReplacedDirectoriesLeaveTheirWALBehind(t *testing.T) {
 			d := openTestDir(t, dir)
 			defer d.Close()
 			expectLastIndex(t, d, 0)
-			expectNoFile(t, filepath.Join(dir, files.WALFile))
+			expectNoFile(t, filepath.Join(dir, format.WALFile))
 			noError(t, d.EnableWAL())
 			if last, _ := openLog(t, aside).LastIndex(); last != 5 {
 				t.Errorf("the old log ends at %d", last)
@@ -172,7 +172,7 @@ func TestDirectoryThatAnOlderReleaseRecoveredOpens(t *testing.T) {
 	d := openTestDir(t, t.TempDir())
 	storeNoops(t, d.Log, 1, 2)
 	noError(t, d.Close())
-	noError(t, os.Rename(filepath.Join(dirWithWAL(t), files.WALFile), filepath.Join(d.Path, files.WALFile)))
+	noError(t, os.Rename(filepath.Join(dirWithWAL(t), format.WALFile), filepath.Join(d.Path, format.WALFile)))
 	if rep, err := Verify(d.Path); err != nil || rep.LogLast != 2 {
 		t.Errorf("%+v, %v", rep, err)
 	}
@@ -183,7 +183,7 @@ func TestDirectoryThatAnOlderReleaseRecoveredOpens(t *testing.T) {
 }
 
 func TestOneOldFileNeverHidesTheWAL(t *testing.T) {
-	for _, name := range []string{files.IdentityFile, files.RaftFile} {
+	for _, name := range []string{format.IdentityFile, format.RaftFile} {
 		d := openTestDir(t, t.TempDir())
 		path := filepath.Join(d.Path, name)
 		old, err := os.ReadFile(path)
@@ -194,8 +194,8 @@ func TestOneOldFileNeverHidesTheWAL(t *testing.T) {
 		noError(t, os.WriteFile(path, old, 0o600))
 
 		d, err = OpenDir(d.Path, testIdentity, Options{})
-		if name == files.RaftFile {
-			if !errors.As(err, new(*files.CorruptError)) {
+		if name == format.RaftFile {
+			if !errors.As(err, new(*format.CorruptError)) {
 				t.Errorf("with a raft.db from before raft.wal: %v", err)
 			}
 			continue

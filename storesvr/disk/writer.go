@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 var errClosed = errors.New("the store is closed")
@@ -85,7 +85,7 @@ func (s *Store) checkpoint(tables []*table) error {
 	if s.writer.due > 0 && s.writer.flush == nil {
 		f = s.newFlush(append(slices.Clip(s.runs), added))
 	}
-	err := s.update(func(tx *files.Tx) error {
+	err := s.update(func(tx *format.Tx) error {
 		if err := errors.Join(head.requests.write(tx.Tx), head.parcels.write(tx.Tx), putHead(tx.Tx, head.encoded)); err != nil {
 			return err
 		}
@@ -120,22 +120,22 @@ func (s *Store) checkpoint(tables []*table) error {
 }
 
 // update runs one synced write transaction. The caller holds dbMu for reading.
-func (s *Store) update(write func(*files.Tx) error) error {
-	err := files.BoltError(s.path, "flush", files.Guard(s.path, "flush", func() error {
+func (s *Store) update(write func(*format.Tx) error) error {
+	err := format.BoltError(s.path, "flush", format.Guard(s.path, "flush", func() error {
 		err := s.db.Update(func(tx *bbolt.Tx) error {
 			free := s.free.Load()
 			if tx.ID() != free.Tx+1 {
-				return files.ErrHeader(s.path)
+				return format.ErrHeader(s.path)
 			}
 			s.fileBytes.Store(tx.Size())
 			if tx.Size() > s.mapped/2 { // bbolt may have to remap the growing file, which waits for open read transactions
 				s.last.invalidate(true)
 			}
-			return write(files.NewTx(tx, free))
+			return write(format.NewTx(tx, free))
 		})
-		var free *files.FreePages
+		var free *format.FreePages
 		if err == nil {
-			free, err = files.LastFreePages(s.path, s.db)
+			free, err = format.LastFreePages(s.path, s.db)
 		}
 		if err == nil {
 			s.free.Store(free)

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
@@ -94,7 +94,7 @@ func VerifyReplayed(dir string) (rep disk.Report, err error) {
 }
 
 func withReplayed(dir, scratch string, use func(*state.State, *disk.Store) error) (made time.Time, err error) {
-	lock, err := files.LockDir(dir)
+	lock, err := format.LockDir(dir)
 	if err != nil {
 		return made, err
 	}
@@ -107,7 +107,7 @@ func withReplayed(dir, scratch string, use func(*state.State, *disk.Store) error
 }
 
 func salvage(dir, scratch string, use func(*state.State, *disk.Store) error) (made time.Time, err error) {
-	if err := copyFile(filepath.Join(scratch, files.StateFile), filepath.Join(dir, files.StateFile)); err != nil {
+	if err := copyFile(filepath.Join(scratch, format.StateFile), filepath.Join(dir, format.StateFile)); err != nil {
 		return made, err
 	}
 	keys, err := disk.Open(scratch, disk.Options{})
@@ -172,7 +172,7 @@ func replayLog(dir string, st *state.State, keys *disk.Store) (last time.Time, e
 			return nil
 		}
 		if l.Index > next {
-			return &files.CorruptError{Path: filepath.Join(dir, files.RaftFile), What: fmt.Sprintf("entries %d to %d are missing", next, l.Index-1)}
+			return &format.CorruptError{Path: filepath.Join(dir, format.RaftFile), What: fmt.Sprintf("entries %d to %d are missing", next, l.Index-1)}
 		}
 		next = l.Index + 1
 		c, err := codec.DecodeEntry(l.Data)
@@ -184,7 +184,7 @@ func replayLog(dir string, st *state.State, keys *disk.Store) (last time.Time, e
 		return nil
 	})
 	if err == nil && st.Meta.Genesis.Sections == 0 {
-		err = &files.MissingError{Path: dir, Reason: "no Set was ever bootstrapped there", Remedy: "name the directory of a store that has run"}
+		err = &format.MissingError{Path: dir, Reason: "no Set was ever bootstrapped there", Remedy: "name the directory of a store that has run"}
 	}
 	return last, err
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 // idleFSM ignores all entries. The benchmark takes no snapshots, so it has no snapshot methods.
@@ -32,7 +32,7 @@ func bareRaft(b *testing.B) *raft.Raft {
 	for i := range 3 {
 		tr, err := raft.NewTCPTransport("127.0.0.1:0", nil, 3, 10*time.Second, io.Discard)
 		check(err)
-		db, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(b.TempDir(), files.RaftFile), BoltOptions: files.BoltOptions()})
+		db, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(b.TempDir(), format.RaftFile), BoltOptions: format.BoltOptions()})
 		check(err)
 		log, err := raft.NewLogCache(512, db)
 		check(err)

@@ -19,9 +19,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/changefeed"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
-	"github.com/seqsvr/seqsvr/storesvr/internal/newer"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -172,8 +171,8 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 	c, derr := codec.DecodeEntry(l.Data)
 	if derr != nil {
 		entry := fmt.Sprintf("log entry %d of term %d", l.Index, l.Term)
-		damaged := fmt.Errorf("%s: %w: it is damaged; %s", entry, derr, files.RemedyWipe)
-		return rep, false, f.failed(cmp.Or(newer.Error(entry, derr), damaged))
+		damaged := fmt.Errorf("%s: %w: it is damaged; %s", entry, derr, format.RemedyWipe)
+		return rep, false, f.failed(cmp.Or(format.NewerError(entry, derr), damaged))
 	}
 	g, bootstraps := c.(state.Genesis)
 	if bootstraps && f.st.Meta.Genesis.Sections == 0 {
@@ -346,7 +345,7 @@ func (f *fsm) Restore(r io.ReadCloser) (err error) {
 		// steps then still has the log entries that its old state needs.
 		err = f.fitLog(guard.SnapshotOf(r))
 	}
-	if errors.As(err, new(*files.IOError)) || errors.As(err, new(*files.CorruptError)) || errors.As(err, new(*files.RefusedError)) {
+	if errors.As(err, new(*format.IOError)) || errors.As(err, new(*format.CorruptError)) || errors.As(err, new(*format.RefusedError)) {
 		return f.failed(err)
 	}
 	if err == nil && !past {
@@ -420,7 +419,7 @@ func (f *fsm) checkGenesis(what string, g *state.Genesis) error {
 		want.ClusterID = id.ClusterID
 	}
 	err := found.Check("", want)
-	var re *files.RefusedError
+	var re *format.RefusedError
 	if errors.As(err, &re) {
 		re.Path = what + " that the leader sends"
 		re.Remedy = "the leader belongs to another cluster; keep this node's directory, and decide which of the two " +

@@ -13,7 +13,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -23,7 +23,7 @@ import (
 type fullDisk struct{ durable.IdentityStore }
 
 func (fullDisk) SaveIdentity(func(*disk.Identity)) error {
-	return &files.IOError{Path: "identity.json", Op: "write", Err: errors.New("no space left on device")}
+	return &format.IOError{Path: "identity.json", Op: "write", Err: errors.New("no space left on device")}
 }
 
 func testFSM(identity durable.IdentityStore) (f *fsm, failures *[]error) {
@@ -72,7 +72,7 @@ func TestChangeFeedRestartsAfterASnapshot(t *testing.T) {
 // must stop applying entries.
 func TestNodeStopsIfIdentityCannotBeSavedDuringSnapshotRestore(t *testing.T) {
 	f, failures := testFSM(fullDisk{&durable.MemoryIdentity{}})
-	var ie *files.IOError
+	var ie *format.IOError
 	if err := f.Restore(io.NopCloser(bytes.NewReader(bootstrappedSnapshot(t, 10)))); !errors.As(err, &ie) {
 		t.Fatalf("restore: %v", err)
 	}
@@ -91,7 +91,7 @@ func TestStateMachineRejectsDataWithDifferentClusterOrBootstrapID(t *testing.T) 
 		return state.Genesis{Cluster: "c", ClusterID: id, BootstrapID: bootstrapID, Set: "s1", Sections: 4, Spaces: terms.DefaultSpaces()}.OwningAll()
 	}
 	for name, foreign := range map[string]state.Genesis{"cluster": genesis("other", "life"), "founding": genesis("id", "other life")} {
-		var re *files.RefusedError
+		var re *format.RefusedError
 		apply := func(f *fsm, g state.Genesis) any {
 			return f.Apply(&raft.Log{Index: 3, Data: codec.EncodeCommand(nil, g)})
 		}
@@ -130,7 +130,7 @@ func TestCorruptSnapshotIsRejectedWithoutStoppingNode(t *testing.T) {
 	f, failures := testFSM(&durable.MemoryIdentity{})
 	snap := bootstrappedSnapshot(t, 10)
 	snap[len(snap)-1] ^= 1
-	var se *files.SnapshotError
+	var se *format.SnapshotError
 	if err := f.Restore(io.NopCloser(bytes.NewReader(snap))); !errors.As(err, &se) || len(*failures) != 0 {
 		t.Fatalf("%v, the node was told %v", err, *failures)
 	}

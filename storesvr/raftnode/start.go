@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/internal/logwriter"
 	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
@@ -170,13 +170,13 @@ func (g *Group) catchUp() error {
 		return fmt.Errorf("read the raft log: %w", err)
 	}
 	if first > snapIndex+1 {
-		return &files.MissingError{Path: "raft log", Remedy: files.RemedyWipe,
+		return &format.MissingError{Path: "raft log", Remedy: format.RemedyWipe,
 			Reason: fmt.Sprintf("it begins at entry %d, but the newest snapshot is of %d", first, snapIndex)}
 	}
 	if applied := g.fsm.appliedIndex(); applied > max(last, snapIndex) {
-		return &files.MissingError{Path: "raft log", Remedy: files.RemedyWipe,
+		return &format.MissingError{Path: "raft log", Remedy: format.RemedyWipe,
 			Reason: fmt.Sprintf("it ends at entry %d, but %d was applied, so %s or %s has lost a write",
-				max(last, snapIndex), applied, files.RaftFile, files.WALFile)}
+				max(last, snapIndex), applied, format.RaftFile, format.WALFile)}
 	}
 	return nil
 }

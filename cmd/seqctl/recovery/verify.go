@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/brief"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 )
 
@@ -131,7 +131,7 @@ func (v *verifying) report(j backupJSON) {
 }
 
 func isDataDir(dir string) bool {
-	return slices.ContainsFunc([]string{files.IdentityFile, files.StateFile, files.RaftFile, files.WALFile}, func(name string) bool {
+	return slices.ContainsFunc([]string{format.IdentityFile, format.StateFile, format.RaftFile, format.WALFile}, func(name string) bool {
 		_, err := os.Lstat(filepath.Join(dir, name))
 		return err == nil
 	})

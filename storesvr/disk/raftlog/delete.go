@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 // Compaction deletes the oldest entries after a snapshot. Appends share the disk with its transactions,
@@ -23,7 +23,7 @@ const (
 	idleAfter = 100 * time.Millisecond
 )
 
-// DeleteRange deletes the entries in [from, to]. It returns a *files.CommittedError instead of
+// DeleteRange deletes the entries in [from, to]. It returns a *format.CommittedError instead of
 // truncating a suffix that contains committed entries. Deleting the whole log is allowed, because a
 // snapshot replaces it.
 func (r *Log) DeleteRange(from, to uint64) error {
@@ -98,7 +98,7 @@ func (r *Log) markRange(from, to uint64) error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
 	if h, committed := &r.head, r.Committed(); from > h.First && from <= min(h.Last, committed) && to >= h.Last {
-		return &files.CommittedError{Path: r.path, From: from, Committed: committed}
+		return &format.CommittedError{Path: r.path, From: from, Committed: committed}
 	}
 	return r.markDeleted(indexRange{from, min(to, headIndex-1)})
 }

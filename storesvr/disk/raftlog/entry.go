@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 func checksum(l *raft.Log) uint32 {
@@ -19,9 +19,9 @@ func checksum(l *raft.Log) uint32 {
 	for _, n := range [...]uint64{l.Index, l.Term, uint64(l.Type), uint64(at.Unix()), uint64(at.Nanosecond()), uint64(len(l.Data))} {
 		fixed = binary.LittleEndian.AppendUint64(fixed, n)
 	}
-	sum := crc32.Checksum(fixed, files.Castagnoli)
-	sum = crc32.Update(sum, files.Castagnoli, l.Data)
-	return crc32.Update(sum, files.Castagnoli, l.Extensions)
+	sum := crc32.Checksum(fixed, format.Castagnoli)
+	sum = crc32.Update(sum, format.Castagnoli, l.Data)
+	return crc32.Update(sum, format.Castagnoli, l.Extensions)
 }
 
 // withChecksum returns the entry as it is stored: with its checksum appended to Extensions.
@@ -46,7 +46,7 @@ func readFrom(undrained *raft.Log, db *raftboltdb.BoltStore, path string, index 
 
 func readEntry(db *raftboltdb.BoltStore, path string, index uint64, l *raft.Log) (uint64, error) {
 	*l = raft.Log{}
-	err := files.Guard(path, "a log entry cannot be read", func() error {
+	err := format.Guard(path, "a log entry cannot be read", func() error {
 		switch err := db.GetLog(index, l); {
 		case errors.Is(err, raft.ErrLogNotFound):
 			return corruptLog(path, index, errMissing)
@@ -63,14 +63,14 @@ func readEntry(db *raftboltdb.BoltStore, path string, index uint64, l *raft.Log)
 
 // stripChecksum reverses withChecksum, and verifies the entry.
 func stripChecksum(path string, index uint64, l *raft.Log) (uint64, error) {
-	n := len(l.Extensions) - files.SumBytes
+	n := len(l.Extensions) - format.SumBytes
 	if n < 0 {
-		return 0, corruptLog(path, index, files.ErrChecksum)
+		return 0, corruptLog(path, index, format.ErrChecksum)
 	}
 	stored := binary.LittleEndian.Uint32(l.Extensions[n:])
 	l.Extensions = append([]byte(nil), l.Extensions[:n]...)
 	if l.Index != index || stored != checksum(l) {
-		return 0, corruptLog(path, index, files.ErrChecksum)
+		return 0, corruptLog(path, index, format.ErrChecksum)
 	}
 	return uint64(stored), nil
 }
@@ -80,5 +80,5 @@ func corruptLog(path string, index uint64, err error) error {
 	if index == headIndex {
 		what = "its head"
 	}
-	return &files.CorruptError{Path: path, What: what, Err: err}
+	return &format.CorruptError{Path: path, What: what, Err: err}
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/testkit/golden"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 var must = testenv.Must
@@ -70,11 +70,11 @@ func TestMissingLogEntryIsReportedAsCorruption(t *testing.T) {
 	dir := t.TempDir()
 	log := logOf(t, dir, 1000)
 	must(t, log.db.DeleteRange(1, 1))
-	if err := log.GetLog(1, new(raft.Log)); !errors.As(err, new(*files.CorruptError)) || errors.Is(err, raft.ErrLogNotFound) {
+	if err := log.GetLog(1, new(raft.Log)); !errors.As(err, new(*format.CorruptError)) || errors.Is(err, raft.ErrLogNotFound) {
 		t.Errorf("while running: %v", err)
 	}
 	must(t, log.Close())
-	if _, err := Open(dir, false); !errors.As(err, new(*files.CorruptError)) {
+	if _, err := Open(dir, false); !errors.As(err, new(*format.CorruptError)) {
 		t.Errorf("at the next start: %v", err)
 	}
 }
@@ -86,7 +86,7 @@ func TestGoldenLogFileFormatIsUnchanged(t *testing.T) {
 	must(t, log.DeleteRange(1, 1))
 	must(t, log.Close())
 	g, names := golden.Open(t, "log"), []string{"entry", "head"}
-	must(t, files.ReadPages(log.path, func(_ string, key, value []byte) error {
+	must(t, format.ReadPages(log.path, func(_ string, key, value []byte) error {
 		g.Check(names[0], slices.Concat(key, value))
 		names = names[1:]
 		return nil

@@ -16,8 +16,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/internal/wal"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
+	"github.com/seqsvr/seqsvr/storesvr/disk/wal"
 )
 
 // Log stores the Raft log, term and vote in raft.db. After EnableWAL, it first writes them to raft.wal.
@@ -89,7 +89,7 @@ var (
 func Open(dir string, create bool) (*Log, error) { return open(dir, create, wal.Open) }
 
 func open(dir string, create bool, openWAL func(string, wal.Cursor) (*wal.File, error)) (*Log, error) {
-	path, found := filepath.Join(dir, files.RaftFile), newContents()
+	path, found := filepath.Join(dir, format.RaftFile), newContents()
 	err := found.read(path, nil)
 	if begun := errors.Is(err, errNoHead) || errors.Is(err, os.ErrNotExist); err != nil && !(begun && create) {
 		return nil, err
@@ -113,7 +113,7 @@ func open(dir string, create bool, openWAL func(string, wal.Cursor) (*wal.File, 
 		err = r.eraseDeleted()
 	}
 	if err == nil {
-		err = files.SyncDir(dir)
+		err = format.SyncDir(dir)
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
@@ -123,16 +123,16 @@ func open(dir string, create bool, openWAL func(string, wal.Cursor) (*wal.File, 
 }
 
 func openStore(path string, readOnly bool) (db *raftboltdb.BoltStore, err error) {
-	o := files.BoltOptions()
+	o := format.BoltOptions()
 	if readOnly {
 		o.ReadOnly, o.InitialMmapSize = true, 0
 	}
-	err = files.Guard(path, "open", func() (err error) {
+	err = format.Guard(path, "open", func() (err error) {
 		db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: o, MsgpackUseNewTimeFormat: true})
 		return err
 	})
 	durable.Own(path)
-	return db, files.BoltError(path, "open", err)
+	return db, format.BoltError(path, "open", err)
 }
 
 // takeStaged returns the summary with the staged values. A deletion must not use it: a compaction runs
@@ -303,7 +303,7 @@ func (r *Log) Close() error {
 		r.writing.Lock()
 		defer r.writing.Unlock()
 		r.drains.Wait()
-		r.err = errors.Join(r.drainErr, files.BoltError(r.path, "close", r.db.Close()))
+		r.err = errors.Join(r.drainErr, format.BoltError(r.path, "close", r.db.Close()))
 		if r.wal != nil {
 			r.err = errors.Join(r.err, r.wal.Close())
 		}

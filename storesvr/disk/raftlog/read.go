@@ -13,22 +13,22 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/internal/wal"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
+	"github.com/seqsvr/seqsvr/storesvr/disk/wal"
 )
 
 // errNoHead reports a log file that was created but never written, as after a crash.
 var errNoHead = errors.New("it has no head")
 
 // walPath returns the path of the raft.wal that belongs to a raft.db.
-func walPath(dbPath string) string { return filepath.Join(filepath.Dir(dbPath), files.WALFile) }
+func walPath(dbPath string) string { return filepath.Join(filepath.Dir(dbPath), format.WALFile) }
 
 // EachEntry verifies and visits the entries of a stopped node's log in order. It accepts damage in the parts of
 // raft.wal that hold no entry, so that the data of a failing disk can be saved.
 func EachEntry(dir string, f func(*raft.Log) error) error {
 	c := newContents()
 	c.readWAL = wal.Salvage
-	return c.read(filepath.Join(dir, files.RaftFile), f)
+	return c.read(filepath.Join(dir, format.RaftFile), f)
 }
 
 // ReadLog reads and verifies a whole raft.db and the raft.wal beside it, which no process may have
@@ -101,7 +101,7 @@ func (c *contents) replay(path string) error {
 	for _, record := range records {
 		entries, head, err := decodeRecord(record)
 		if err != nil {
-			return &files.CorruptError{Path: path, What: "a record", Err: err}
+			return &format.CorruptError{Path: path, What: "a record", Err: err}
 		}
 		if _, err := stripChecksum(path, headIndex, head); err != nil {
 			return err
@@ -121,7 +121,7 @@ func (c *contents) replay(path string) error {
 // then a stray one, which an older release leaves behind when it recovers the directory from a backup.
 func precedesWAL(dir string) bool {
 	var identity struct{ Format int }
-	b, err := os.ReadFile(filepath.Join(dir, files.IdentityFile))
+	b, err := os.ReadFile(filepath.Join(dir, format.IdentityFile))
 	return err == nil && json.Unmarshal(b, &identity) == nil && identity.Format < wal.DirectoryFormat
 }
 
@@ -148,26 +148,26 @@ func (c *contents) verifyEntries(db *raftboltdb.BoltStore, path string, indexes 
 		"expected %d from %d to %d with the recorded checksum",
 		found.Count, found.First, found.Last, want.Count, want.First, want.Last)
 	if c.resume != (wal.Cursor{}) {
-		what += ", so this file or " + files.WALFile + " has lost a write"
+		what += ", so this file or " + format.WALFile + " has lost a write"
 	}
-	return &files.CorruptError{Path: path, What: what}
+	return &format.CorruptError{Path: path, What: what}
 }
 
 // storedIndexes lists the indexes of the stored entries. It first validates the file's pages, so
 // that bbolt never reads a corrupt page.
 func storedIndexes(path string) (indexes []uint64, err error) {
-	if err := files.CheckBolt(path); err != nil {
+	if err := format.CheckBolt(path); err != nil {
 		return nil, err
 	}
-	err = files.ReadPages(path, func(bucket string, key, _ []byte) error {
+	err = format.ReadPages(path, func(bucket string, key, _ []byte) error {
 		if bucket != "logs" || len(key) != 8 {
-			return &files.CorruptError{Path: path, What: fmt.Sprintf("unexpected key %x in bucket %q", key, bucket)}
+			return &format.CorruptError{Path: path, What: fmt.Sprintf("unexpected key %x in bucket %q", key, bucket)}
 		}
 		indexes = append(indexes, binary.BigEndian.Uint64(key))
 		return nil
 	})
 	if err == nil && len(indexes) == 0 {
-		err = &files.CorruptError{Path: path, What: "it cannot be used", Err: errNoHead}
+		err = &format.CorruptError{Path: path, What: "it cannot be used", Err: errNoHead}
 	}
 	return indexes, err
 }

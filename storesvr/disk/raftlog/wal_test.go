@@ -16,8 +16,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/testkit/golden"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/internal/wal"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
+	"github.com/seqsvr/seqsvr/storesvr/disk/wal"
 )
 
 func noFence() error { return nil }
@@ -153,7 +153,7 @@ func TestFailedWriteIsNeverRetried(t *testing.T) {
 	appendEntries(t, r, 1, 1)
 	must(t, r.wal.Close())
 	first := r.StoreLog(&raft.Log{Index: 3})
-	if first == nil || !strings.Contains(first.Error(), files.WALFile) {
+	if first == nil || !strings.Contains(first.Error(), format.WALFile) {
 		t.Fatalf("the append returned %v", first)
 	}
 	var err error
@@ -177,7 +177,7 @@ func TestFailedDrainFailsTheNextWriteAndLosesNothing(t *testing.T) {
 	appendEntries(t, r, 1, drainBytes/2)
 	appendEntries(t, r, 1, drainBytes/2)
 	r.drains.Wait()
-	if err := r.StoreLogs(nil); err == nil || !strings.Contains(err.Error(), files.RaftFile) {
+	if err := r.StoreLogs(nil); err == nil || !strings.Contains(err.Error(), format.RaftFile) {
 		t.Errorf("the next write returned %v", err)
 	}
 	if r.Close() == nil {
@@ -234,7 +234,7 @@ func TestCopyOfTheWALFromBeforeARestartIsRefused(t *testing.T) {
 	appendEntries(t, r, 1, 1)
 	must(t, r.Close())
 	must(t, os.WriteFile(walPath(r.path), old, 0o600))
-	var corrupt *files.CorruptError
+	var corrupt *format.CorruptError
 	if _, err := Open(dir, false); !errors.As(err, &corrupt) || corrupt.Path != walPath(r.path) {
 		t.Fatal(err)
 	}
@@ -267,13 +267,13 @@ func TestFilesFromDifferentMomentsNeverGiveAnotherLog(t *testing.T) {
 		moments = append(moments, moment{db, ring, maps.Clone(r.sums)})
 	}
 
-	path, refused := filepath.Join(t.TempDir(), files.RaftFile), 0
+	path, refused := filepath.Join(t.TempDir(), format.RaftFile), 0
 	for i, first := range moments {
 		must(t, os.WriteFile(path, first.db, 0o600))
 		for j, second := range moments {
 			must(t, os.WriteFile(walPath(path), second.wal, 0o600))
 			_, sums, err := ReadLog(path, nil)
-			if i != j && errors.As(err, new(*files.CorruptError)) {
+			if i != j && errors.As(err, new(*format.CorruptError)) {
 				refused++
 				continue
 			}
@@ -456,7 +456,7 @@ func TestOnlyTheToolsAcceptDamageInAnUnusedSector(t *testing.T) {
 	must(t, err)
 	b[len(b)-1] ^= 1
 	must(t, os.WriteFile(walPath(r.path), b, 0o600))
-	if _, err := Open(dir, false); !errors.As(err, new(*files.CorruptError)) {
+	if _, err := Open(dir, false); !errors.As(err, new(*format.CorruptError)) {
 		t.Errorf("the store starts on a failing disk: %v", err)
 	}
 	expectEntries(t, r, dir, indexRange{1, 3})

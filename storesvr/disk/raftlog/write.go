@@ -6,8 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/internal/wal"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
+	"github.com/seqsvr/seqsvr/storesvr/disk/wal"
 )
 
 // drainBytes is how much of raft.wal fills before its records move to raft.db. No timer starts a
@@ -69,7 +69,7 @@ func (r *Log) attempt(change func() error) error {
 
 // transact runs a write transaction of raft.db. The caller must hold r.storing.
 func (r *Log) transact(tx func() error) error {
-	return r.attempt(func() error { return files.BoltError(r.path, "write", files.Guard(r.path, "write", tx)) })
+	return r.attempt(func() error { return format.BoltError(r.path, "write", format.Guard(r.path, "write", tx)) })
 }
 
 // write makes entries and the updated log summary durable in one atomic step. It then updates the

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 // A chunk of kind chunkParcel holds a section's number and the next part of its parcel.
@@ -35,7 +35,7 @@ func (c *chunkReader) parcels(sections int) (all map[terms.Section][]string, err
 			return nil, err
 		}
 		if len(payload) < sectionBytes || int(binary.LittleEndian.Uint32(payload)) >= sections {
-			return nil, &files.SnapshotError{What: "packed counters of an unknown section"}
+			return nil, &format.SnapshotError{What: "packed counters of an unknown section"}
 		}
 		if all == nil {
 			all = map[terms.Section][]string{}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state/requestlog"
 )
 
@@ -39,7 +39,7 @@ func (c *chunkReader) requests(want byte) (l requestlog.Log, err error) {
 		l, err = requestlog.Parse(head, next)
 	}
 	if err != nil {
-		return l, &files.SnapshotError{What: "request IDs", Err: err}
+		return l, &format.SnapshotError{What: "request IDs", Err: err}
 	}
 	return l, nil
 }

@@ -9,8 +9,7 @@ import (
 	"io"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/internal/newer"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -76,7 +75,7 @@ type chunkWriter struct {
 }
 
 func (c *chunkWriter) write(b []byte) error {
-	c.sum.Checksum = crc32.Update(c.sum.Checksum, files.Castagnoli, b)
+	c.sum.Checksum = crc32.Update(c.sum.Checksum, format.Castagnoli, b)
 	c.sum.Bytes += uint64(len(b))
 	_, err := c.w.Write(b)
 	return err
@@ -84,7 +83,7 @@ func (c *chunkWriter) write(b []byte) error {
 
 func (c *chunkWriter) chunk(kind byte, payload []byte) error {
 	if len(payload) > chunkMax {
-		return &files.SnapshotError{What: fmt.Sprintf("chunk of %d bytes, at most %d are allowed", len(payload), chunkMax)}
+		return &format.SnapshotError{What: fmt.Sprintf("chunk of %d bytes, at most %d are allowed", len(payload), chunkMax)}
 	}
 	var h [chunkHeaderBytes]byte
 	h[0] = kind
@@ -98,7 +97,7 @@ func (c *chunkWriter) chunk(kind byte, payload []byte) error {
 }
 
 func chunkSum(head, payload []byte) uint32 {
-	return crc32.Update(crc32.Checksum(head, files.Castagnoli), files.Castagnoli, payload)
+	return crc32.Update(crc32.Checksum(head, format.Castagnoli), format.Castagnoli, payload)
 }
 
 // Write streams src to w in constant memory.
@@ -108,7 +107,7 @@ func Write(w io.Writer, src Source) (Summary, error) {
 		return c.sum, err
 	}
 	c.sum.Applied, c.sum.Meta = src.Head()
-	if err := c.chunk(chunkHead, files.EncodeHead(c.sum.Applied, c.sum.Meta)); err != nil {
+	if err := c.chunk(chunkHead, format.EncodeHead(c.sum.Applied, c.sum.Meta)); err != nil {
 		return c.sum, err
 	}
 	if err := c.requests(chunkRequests, &c.sum.Meta.Requests); err != nil {
@@ -129,7 +128,7 @@ func Write(w io.Writer, src Source) (Summary, error) {
 	err := src.Each(func(k terms.Key, r state.Record, gaps []state.Gap) error {
 		c.sum.Records++
 		value = codec.EncodeRecord(value[:0], r, gaps)
-		c.buf = binary.AppendUvarint(files.AppendKey(c.buf, k), uint64(len(value)))
+		c.buf = binary.AppendUvarint(format.AppendKey(c.buf, k), uint64(len(value)))
 		if c.buf = append(c.buf, value...); len(c.buf) < chunkTarget {
 			return nil
 		}
@@ -166,9 +165,9 @@ func (c *chunkReader) read(b []byte) error {
 		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
-		return &files.SnapshotError{What: "it ends early", Err: err}
+		return &format.SnapshotError{What: "it ends early", Err: err}
 	}
-	c.sum.Checksum = crc32.Update(c.sum.Checksum, files.Castagnoli, b)
+	c.sum.Checksum = crc32.Update(c.sum.Checksum, format.Castagnoli, b)
 	c.sum.Bytes += uint64(len(b))
 	return nil
 }
@@ -182,7 +181,7 @@ func (c *chunkReader) chunk() (kind byte, payload []byte, before Summary, err er
 	}
 	n := int(binary.LittleEndian.Uint32(h[1:]))
 	if n > chunkMax {
-		return 0, nil, before, &files.SnapshotError{What: fmt.Sprintf("chunk of %d bytes, at most %d are allowed", n, chunkMax)}
+		return 0, nil, before, &format.SnapshotError{What: fmt.Sprintf("chunk of %d bytes, at most %d are allowed", n, chunkMax)}
 	}
 	// Grow the buffer as bytes arrive, so that a corrupt length cannot force a large allocation.
 	c.buf = c.buf[:0]
@@ -194,7 +193,7 @@ func (c *chunkReader) chunk() (kind byte, payload []byte, before Summary, err er
 		}
 	}
 	if chunkSum(h[:5], c.buf) != binary.LittleEndian.Uint32(h[5:]) {
-		return 0, nil, before, &files.SnapshotError{What: fmt.Sprintf("chunk %d", c.n+1), Err: files.ErrChecksum}
+		return 0, nil, before, &format.SnapshotError{What: fmt.Sprintf("chunk %d", c.n+1), Err: format.ErrChecksum}
 	}
 	c.n++
 	return h[0], c.buf, before, nil
@@ -213,24 +212,24 @@ func (c *chunkReader) meta() (uint64, *state.Meta, error) {
 		return 0, nil, err
 	}
 	if string(b[:len(SnapshotMagic)]) != SnapshotMagic {
-		return 0, nil, &files.SnapshotError{What: "it does not begin like a snapshot"}
+		return 0, nil, &format.SnapshotError{What: "it does not begin like a snapshot"}
 	}
 	if v := binary.LittleEndian.Uint32(b[len(SnapshotMagic):]); v != snapshotVersion {
-		return 0, nil, &files.SnapshotError{What: fmt.Sprintf("format version %d, this binary reads %d", v, snapshotVersion)}
+		return 0, nil, &format.SnapshotError{What: fmt.Sprintf("format version %d, this binary reads %d", v, snapshotVersion)}
 	}
 	kind, payload, _, err := c.chunk()
 	if err != nil {
 		return 0, nil, err
 	}
 	if kind != chunkHead {
-		return 0, nil, &files.SnapshotError{What: fmt.Sprintf("expected the head chunk, found a chunk of kind %d", kind)}
+		return 0, nil, &format.SnapshotError{What: fmt.Sprintf("expected the head chunk, found a chunk of kind %d", kind)}
 	}
-	applied, meta, err := files.DecodeHead(payload)
-	if tooNew := newer.Error("the snapshot or backup", err); tooNew != nil {
+	applied, meta, err := format.DecodeHead(payload)
+	if tooNew := format.NewerError("the snapshot or backup", err); tooNew != nil {
 		return 0, nil, tooNew
 	}
 	if err != nil {
-		return 0, nil, &files.SnapshotError{What: "head", Err: err}
+		return 0, nil, &format.SnapshotError{What: "head", Err: err}
 	}
 	return applied, meta, nil
 }
@@ -291,7 +290,7 @@ func (c *chunkReader) Each(each func(terms.Key, state.Record, []state.Gap) error
 			break
 		}
 		if kind != chunkRecords {
-			return &files.SnapshotError{What: fmt.Sprintf("chunk of kind %d out of place", kind)}
+			return &format.SnapshotError{What: fmt.Sprintf("chunk of kind %d out of place", kind)}
 		}
 		for len(payload) > 0 {
 			k, value, rest, err := nextItem(payload)
@@ -302,26 +301,26 @@ func (c *chunkReader) Each(each func(terms.Key, state.Record, []state.Gap) error
 				err = c.item(k, value, each)
 			}
 			if err != nil {
-				return &files.SnapshotError{What: fmt.Sprintf("chunk %d", c.n), Err: err}
+				return &format.SnapshotError{What: fmt.Sprintf("chunk %d", c.n), Err: err}
 			}
 			prev, payload = k, rest
 		}
 	}
 	if _, err := c.r.ReadByte(); !errors.Is(err, io.EOF) {
-		return &files.SnapshotError{What: "bytes follow its trailer", Err: err}
+		return &format.SnapshotError{What: "bytes follow its trailer", Err: err}
 	}
 	return nil
 }
 
 func nextItem(b []byte) (k terms.Key, value, rest []byte, err error) {
-	if len(b) < files.KeyBytes {
+	if len(b) < format.KeyBytes {
 		return k, nil, nil, errors.New("it ends inside a key")
 	}
-	k, err = files.DecodeKey(b[:files.KeyBytes])
+	k, err = format.DecodeKey(b[:format.KeyBytes])
 	if err != nil {
 		return k, nil, nil, err
 	}
-	b = b[files.KeyBytes:]
+	b = b[format.KeyBytes:]
 	n, w := binary.Uvarint(b)
 	if w <= 0 || n > uint64(len(b)-w) {
 		return k, nil, nil, errors.New("it ends inside a value")
@@ -340,7 +339,7 @@ func (c *chunkReader) item(k terms.Key, value []byte, each func(terms.Key, state
 
 func (c *chunkReader) trailer(b []byte, before Summary) error {
 	if len(b) != 3*8+4 {
-		return &files.SnapshotError{What: fmt.Sprintf("trailer of %d bytes", len(b))}
+		return &format.SnapshotError{What: fmt.Sprintf("trailer of %d bytes", len(b))}
 	}
 	le := binary.LittleEndian
 	for _, t := range []struct {
@@ -353,7 +352,7 @@ func (c *chunkReader) trailer(b []byte, before Summary) error {
 		{"checksum", uint64(before.Checksum), uint64(le.Uint32(b[24:]))},
 	} {
 		if t.found != t.want {
-			return &files.SnapshotError{What: fmt.Sprintf("%s: found %d, its trailer says %d", t.what, t.found, t.want)}
+			return &format.SnapshotError{What: fmt.Sprintf("%s: found %d, its trailer says %d", t.what, t.found, t.want)}
 		}
 	}
 	c.sum.Bytes, c.sum.Checksum = before.Bytes, before.Checksum

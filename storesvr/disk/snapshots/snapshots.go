@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	durable "github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 // Snapshots wraps Raft's file snapshot store, and adds a checksum of each snapshot's metadata (such
@@ -43,15 +43,15 @@ func Open(dir string, retain int, log hclog.Logger) (*Snapshots, error) {
 	}
 	for _, path := range leftovers {
 		if err := os.RemoveAll(path); err != nil {
-			return nil, &files.IOError{Path: path, Op: "remove", Err: err}
+			return nil, &format.IOError{Path: path, Op: "remove", Err: err}
 		}
 	}
 	// Raft makes its files readable by all, and a snapshot holds the cluster's internal key.
 	if err := durable.MkdirPrivate(s.dir); err != nil {
-		return nil, &files.IOError{Path: s.dir, Op: "restrict access", Err: err}
+		return nil, &format.IOError{Path: s.dir, Op: "restrict access", Err: err}
 	}
 	if s.FileSnapshotStore, err = raft.NewFileSnapshotStoreWithLogger(dir, retain, log); err != nil {
-		return nil, &files.IOError{Path: s.dir, Op: "open", Err: err}
+		return nil, &format.IOError{Path: s.dir, Op: "open", Err: err}
 	}
 	durable.Own(s.dir)
 	return s, nil
@@ -68,7 +68,7 @@ func NewestIndex(dir string) (uint64, error) {
 func (s *Snapshots) scan() (newest uint64, leftovers []string, err error) {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return 0, nil, &files.IOError{Path: s.dir, Op: "list", Err: err}
+		return 0, nil, &format.IOError{Path: s.dir, Op: "list", Err: err}
 	}
 	for _, e := range entries {
 		if !e.IsDir() || strings.HasSuffix(e.Name(), HalfSnapshot) {
@@ -97,17 +97,17 @@ func (s *Snapshots) check(id string) (uint64, error) {
 	path := filepath.Join(s.dir, id, snapshotMeta)
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return 0, &files.IOError{Path: path, Op: "read", Err: err}
+		return 0, &format.IOError{Path: path, Op: "read", Err: err}
 	}
 	var m struct {
 		raft.SnapshotMeta
 		CRC []byte // checksum of the state file, which Raft verifies
 	}
 	if err := json.Unmarshal(b, &m); err != nil {
-		return 0, &files.CorruptError{Path: path, What: "snapshot metadata", Err: err}
+		return 0, &format.CorruptError{Path: path, What: "snapshot metadata", Err: err}
 	}
 	if m.ID != id {
-		return 0, &files.CorruptError{Path: path, What: fmt.Sprintf("its metadata names %q", m.ID)}
+		return 0, &format.CorruptError{Path: path, What: fmt.Sprintf("its metadata names %q", m.ID)}
 	}
 	return m.Index, s.verify(&m.SnapshotMeta)
 }
@@ -116,17 +116,17 @@ func (s *Snapshots) verify(m *raft.SnapshotMeta) error {
 	path := filepath.Join(s.dir, m.ID, snapshotSeal)
 	found, err := os.ReadFile(path)
 	if err != nil {
-		return &files.IOError{Path: path, Op: "read", Err: err}
+		return &format.IOError{Path: path, Op: "read", Err: err}
 	}
 	if string(found) != sealOf(m) {
-		return &files.CorruptError{Path: filepath.Join(s.dir, m.ID, snapshotMeta), What: "snapshot metadata", Err: files.ErrChecksum}
+		return &format.CorruptError{Path: filepath.Join(s.dir, m.ID, snapshotMeta), What: "snapshot metadata", Err: format.ErrChecksum}
 	}
 	return nil
 }
 
 func sealOf(m *raft.SnapshotMeta) string {
 	b := fmt.Appendf(nil, "%d %s %d %d %d %d ", m.Version, m.ID, m.Index, m.Term, m.ConfigurationIndex, m.Size)
-	return fmt.Sprintf("%08x\n", crc32.Checksum(append(b, raft.EncodeConfiguration(m.Configuration)...), files.Castagnoli))
+	return fmt.Sprintf("%08x\n", crc32.Checksum(append(b, raft.EncodeConfiguration(m.Configuration)...), format.Castagnoli))
 }
 
 // Create begins a snapshot.
@@ -174,7 +174,7 @@ func (s *sealingSink) sync() error {
 func (s *sealingSink) Close() error {
 	if !s.sealed {
 		path := filepath.Join(s.dir, s.ID()+HalfSnapshot, snapshotSeal)
-		if err := files.WriteAtomic(path, []byte(sealOf(&s.meta))); err != nil {
+		if err := format.WriteAtomic(path, []byte(sealOf(&s.meta))); err != nil {
 			return errors.Join(err, s.Cancel())
 		}
 		s.sealed = true
@@ -186,7 +186,7 @@ func (s *sealingSink) Close() error {
 func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m, r, err := s.FileSnapshotStore.Open(id)
 	if err != nil {
-		return nil, nil, &files.CorruptError{Path: filepath.Join(s.dir, id), What: "the snapshot cannot be read", Err: err}
+		return nil, nil, &format.CorruptError{Path: filepath.Join(s.dir, id), What: "the snapshot cannot be read", Err: err}
 	}
 	if err := s.verify(m); err != nil {
 		return nil, nil, errors.Join(err, r.Close())

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/zaplog"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -124,7 +124,7 @@ func OpenDisk(dir string, want disk.Identity, log *zap.Logger, o disk.Options) (
 		Keys:      diskBackend{d.State},
 		Identity:  d,
 		Close:     d.Close,
-		Free:      func() (uint64, error) { return files.Free(dir) },
+		Free:      func() (uint64, error) { return format.Free(dir) },
 		Missing:   d.Missing,
 		EnableWAL: d.EnableWAL,
 		Failed:    f,

@@ -21,14 +21,14 @@ import (
 	"path/filepath"
 
 	durable "github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
 
 const stagingDir = "upgrade"
 
 // parts lists the files and subdirectories that a format conversion may replace.
-var parts = []string{files.RaftFile, files.StateFile, snapshots.SnapshotsDir}
+var parts = []string{format.RaftFile, format.StateFile, snapshots.SnapshotsDir}
 
 // BuildState writes a state file from a snapshot stream, or an empty one if the stream is nil.
 type BuildState func(dir string, snapshot io.Reader) error
@@ -44,18 +44,18 @@ var converters = map[int]func(src, dst string, build BuildState) error{
 func Supports(format int) bool { return converters[format] != nil }
 
 // Stage writes and syncs the converted files. On an error it leaves dir unchanged.
-func Stage(dir string, format int, build BuildState) error {
+func Stage(dir string, number int, build BuildState) error {
 	if err := Abandon(dir); err != nil {
 		return err
 	}
 	staging := filepath.Join(dir, stagingDir)
 	if err := durable.MkdirAll(staging, 0o700); err != nil {
-		return &files.IOError{Path: staging, Op: "create", Err: err}
+		return &format.IOError{Path: staging, Op: "create", Err: err}
 	}
-	if err := converters[format](dir, staging, build); err != nil {
+	if err := converters[number](dir, staging, build); err != nil {
 		return errors.Join(err, Abandon(dir))
 	}
-	return errors.Join(files.SyncDir(staging), files.SyncDir(dir))
+	return errors.Join(format.SyncDir(staging), format.SyncDir(dir))
 }
 
 // Abandon removes the files of a conversion that was not committed.
@@ -81,13 +81,13 @@ func Finish(dir string) error {
 			}
 		}
 		if err := os.Rename(from, to); err != nil {
-			return &files.IOError{Path: from, Op: "move", Err: err}
+			return &format.IOError{Path: from, Op: "move", Err: err}
 		}
 	}
-	if err := files.SyncDir(dir); err != nil {
+	if err := format.SyncDir(dir); err != nil {
 		return err
 	}
-	return errors.Join(remove(staging), files.SyncDir(dir))
+	return errors.Join(remove(staging), format.SyncDir(dir))
 }
 
 // View copies dir into an empty directory and converts the copy to the current format. It leaves
@@ -125,7 +125,7 @@ func exists(path string) bool {
 
 func remove(path string) error {
 	if err := os.RemoveAll(path); err != nil {
-		return &files.IOError{Path: path, Op: "remove", Err: err}
+		return &format.IOError{Path: path, Op: "remove", Err: err}
 	}
 	return nil
 }
@@ -134,5 +134,5 @@ func corrupt(path, what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return &files.CorruptError{Path: path, What: what, Err: err}
+	return &format.CorruptError{Path: path, What: what, Err: err}
 }

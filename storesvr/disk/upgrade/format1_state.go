@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
@@ -37,7 +37,7 @@ func convertState1(path, dst string, build BuildState) error {
 	if head.meta == nil { // the state was never flushed, so all data is in the log or a snapshot
 		return build(dst, nil)
 	}
-	db, err := files.OpenBolt(path, readOnly())
+	db, err := format.OpenBolt(path, readOnly())
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func convertState1(path, dst string, build BuildState) error {
 		r.CloseWithError(err)
 		built <- err
 	}()
-	err = files.Guard(path, "its records cannot be read", func() error {
+	err = format.Guard(path, "its records cannot be read", func() error {
 		return db.View(func(tx *bbolt.Tx) error {
 			_, err := snapshots.Write(w, state1{head, path, tx})
 			return err
@@ -64,8 +64,8 @@ func convertState1(path, dst string, build BuildState) error {
 // not.
 func verifyState1(path string) (head head1, err error) {
 	hasKeys := false
-	err = files.ReadPages(path, func(bucket string, key, sealed []byte) error {
-		value, err := files.Unseal(key, sealed)
+	err = format.ReadPages(path, func(bucket string, key, sealed []byte) error {
+		value, err := format.Unseal(key, sealed)
 		if err == nil && bucket == "meta" && string(key) == "state" {
 			head, err = decodeHead1(value)
 		}
@@ -73,7 +73,7 @@ func verifyState1(path string) (head head1, err error) {
 		return corrupt(path, fmt.Sprintf("an entry of %q", bucket), err)
 	})
 	if err == nil && hasKeys && head.meta == nil {
-		err = &files.CorruptError{Path: path, What: "it has keys but no meta state"}
+		err = &format.CorruptError{Path: path, What: "it has keys but no meta state"}
 	}
 	return head, err
 }
@@ -81,7 +81,7 @@ func verifyState1(path string) (head head1, err error) {
 func (s state1) Each(visit visitRecord) error {
 	gapBucket := s.tx.Bucket([]byte("gaps"))
 	withGaps := func(k terms.Key, rec state.Record) error {
-		gaps, err := decodeGaps1(unsealed(gapBucket.Get(files.AppendKey(nil, k))))
+		gaps, err := decodeGaps1(unsealed(gapBucket.Get(format.AppendKey(nil, k))))
 		if err != nil {
 			return corrupt(s.path, "gaps of key "+k.String(), err)
 		}
@@ -103,10 +103,10 @@ func (s state1) Each(visit visitRecord) error {
 	return nil
 }
 
-func unsealed(v []byte) []byte { return v[:max(0, len(v)-files.SumBytes)] }
+func unsealed(v []byte) []byte { return v[:max(0, len(v)-format.SumBytes)] }
 
 func (s state1) readName(key, value []byte, visit func(terms.Key, state.Record) error) error {
-	k, keyErr := files.DecodeKey(key)
+	k, keyErr := format.DecodeKey(key)
 	rec, err := decodeRecord1(value)
 	if err := errors.Join(keyErr, err); err != nil {
 		return corrupt(s.path, "a record", err)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 // Format 3 differs from the current format only in raft.db, which is a plain bbolt file with the
@@ -28,7 +28,7 @@ type logHead3 struct {
 
 func convertFormat3(src, dst string, _ BuildState) error {
 	return writeLog(dst, func(w *logWriter) error {
-		head, err := readLog3(filepath.Join(src, files.RaftFile), w.add)
+		head, err := readLog3(filepath.Join(src, format.RaftFile), w.add)
 		if err != nil {
 			return err
 		}
@@ -45,8 +45,8 @@ func convertFormat3(src, dst string, _ BuildState) error {
 func readLog3(path string, each func(*raft.Log) error) (*logHead3, error) {
 	var head *logHead3
 	var found logSummary3
-	err := files.ReadPages(path, func(bucket string, key, sealed []byte) error {
-		value, err := files.Unseal(key, sealed)
+	err := format.ReadPages(path, func(bucket string, key, sealed []byte) error {
+		value, err := format.Unseal(key, sealed)
 		if err != nil {
 			return corrupt(path, fmt.Sprintf("an entry of %q", bucket), err)
 		}
@@ -66,7 +66,7 @@ func readLog3(path string, each func(*raft.Log) error) (*logHead3, error) {
 		return each(l)
 	})
 	if err == nil && (head == nil || head.logSummary3 != found) {
-		err = &files.CorruptError{Path: path, What: "its head is missing or does not match its entries"}
+		err = &format.CorruptError{Path: path, What: "its head is missing or does not match its entries"}
 	}
 	return head, err
 }

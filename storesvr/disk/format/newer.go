@@ -1,6 +1,4 @@
-// Package newer reports data that a later release wrote. Such data is intact, so it must not be called
-// corrupt: the remedy for that is to discard it.
-package newer
+package format
 
 import (
 	"fmt"
@@ -8,9 +6,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/pack"
 )
 
-// Error returns an error that names the remedy if decoding failed because the data is of a newer
+// This file reports data that a later release wrote. Such data is intact, so it must not be called
+// corrupt: the remedy for that is to discard it.
+
+// NewerError returns an error that names the remedy if decoding failed because the data is of a newer
 // version, and otherwise nil. The caller must have verified the data's checksum.
-func Error(what string, decoding error) error {
+func NewerError(what string, decoding error) error {
 	if !pack.IsNewer(decoding) {
 		return nil
 	}

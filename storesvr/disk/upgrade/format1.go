@@ -10,17 +10,17 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
 // convertFormat1 rewrites the log, the state file and the snapshot, because format 1 encodes
 // commands, records and the meta state differently.
 func convertFormat1(src, dst string, build BuildState) error {
-	if err := writeLog(dst, func(w *logWriter) error { return copyLog1(filepath.Join(src, files.RaftFile), w) }); err != nil {
+	if err := writeLog(dst, func(w *logWriter) error { return copyLog1(filepath.Join(src, format.RaftFile), w) }); err != nil {
 		return err
 	}
-	if err := convertState1(filepath.Join(src, files.StateFile), dst, build); err != nil {
+	if err := convertState1(filepath.Join(src, format.StateFile), dst, build); err != nil {
 		return err
 	}
 	return convertSnapshot1(src, dst)
@@ -35,17 +35,19 @@ func BootstrapID(clusterID, set string) string {
 	return clusterID + "/" + set
 }
 
-func readOnly() *bbolt.Options { return &bbolt.Options{ReadOnly: true, Timeout: files.BoltLockTimeout} }
+func readOnly() *bbolt.Options {
+	return &bbolt.Options{ReadOnly: true, Timeout: format.BoltLockTimeout}
+}
 
 // copyLog1 reads a plain raft-boltdb file, whose entries have a checksum at the end of their Extensions.
 func copyLog1(path string, w *logWriter) error {
 	var indexes []uint64
-	err := files.ReadPages(path, func(bucket string, key, value []byte) error {
+	err := format.ReadPages(path, func(bucket string, key, value []byte) error {
 		switch {
 		case bucket == "conf":
 			return w.Set(key, value)
 		case bucket != "logs" || len(key) != 8:
-			return &files.CorruptError{Path: path, What: fmt.Sprintf("an entry of %q", bucket)}
+			return &format.CorruptError{Path: path, What: fmt.Sprintf("an entry of %q", bucket)}
 		}
 		indexes = append(indexes, binary.BigEndian.Uint64(key))
 		return nil
@@ -53,10 +55,10 @@ func copyLog1(path string, w *logWriter) error {
 	if err != nil {
 		return err
 	}
-	return files.Guard(path, "a log entry cannot be read", func() error {
+	return format.Guard(path, "a log entry cannot be read", func() error {
 		db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: readOnly()})
 		if err != nil {
-			return files.BoltError(path, "open", err)
+			return format.BoltError(path, "open", err)
 		}
 		defer db.Close()
 		for _, index := range indexes {
@@ -79,9 +81,9 @@ func readEntry1(db raft.LogStore, index uint64) (*raft.Log, error) {
 	}
 	le := binary.LittleEndian
 	fixed := append(le.AppendUint64(le.AppendUint64(nil, l.Index), l.Term), byte(l.Type))
-	sum := crc32.Update(crc32.Checksum(fixed, files.Castagnoli), files.Castagnoli, l.Data)
-	if l.Index != index || len(l.Extensions) != files.SumBytes || le.Uint32(l.Extensions) != sum {
-		return nil, files.ErrChecksum
+	sum := crc32.Update(crc32.Checksum(fixed, format.Castagnoli), format.Castagnoli, l.Data)
+	if l.Index != index || len(l.Extensions) != format.SumBytes || le.Uint32(l.Extensions) != sum {
+		return nil, format.ErrChecksum
 	}
 	l.Extensions = nil
 	if l.Type == raft.LogCommand {

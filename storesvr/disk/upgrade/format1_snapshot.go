@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -90,7 +90,7 @@ func newestSnapshot(dir string) (newest snapshotMeta, err error) {
 		}
 		var m snapshotMeta
 		if err := json.Unmarshal(b, &m); err != nil || m.ID != e.Name() || !strings.HasPrefix(m.ID, fmt.Sprintf("%d-%d-", m.Term, m.Index)) {
-			return newest, &files.CorruptError{Path: path, What: "it does not describe this snapshot", Err: err}
+			return newest, &format.CorruptError{Path: path, What: "it does not describe this snapshot", Err: err}
 		}
 		if cmp.Or(cmp.Compare(m.Term, newest.Term), cmp.Compare(m.Index, newest.Index)) > 0 {
 			newest = m
@@ -110,7 +110,7 @@ func openSnapshot1(f *os.File, crc []byte) (*snapshot1, error) {
 		return nil, err
 	}
 	if !bytes.Equal(sum.Sum(nil), crc) {
-		return nil, files.ErrChecksum
+		return nil, format.ErrChecksum
 	}
 	s := &snapshot1{file: f}
 	payload, err := s.cursor(chunkHead1).nextChunk()
@@ -184,10 +184,10 @@ func (c *cursor1) next() bool {
 		}
 		c.chunk = newReader1("snapshot", payload)
 	}
-	var key [files.KeyBytes]byte
+	var key [format.KeyBytes]byte
 	c.chunk.Copy("key", key[:])
 	c.value = c.chunk.Bytes("value")
-	if c.key, c.err = files.DecodeKey(key[:]); c.chunk.Bad() {
+	if c.key, c.err = format.DecodeKey(key[:]); c.chunk.Bad() {
 		c.err = c.chunk.End()
 	}
 	return c.err == nil

@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 // Read verifies the whole file, and returns its records from the Cursor that raft.db holds. It changes
@@ -34,7 +34,7 @@ func read(path string, from Cursor, salvage bool) (records [][]byte, resume Curs
 	switch missing := errors.Is(err, fs.ErrNotExist); {
 	case missing && named:
 		const reason = "this node has run with it, but the file is gone"
-		return nil, Cursor{}, &files.MissingError{Path: path, Reason: reason, Remedy: files.RemedyWipe}
+		return nil, Cursor{}, &format.MissingError{Path: path, Reason: reason, Remedy: format.RemedyWipe}
 	case missing:
 		return nil, Cursor{}, nil
 	case err != nil:
@@ -42,10 +42,10 @@ func read(path string, from Cursor, salvage bool) (records [][]byte, resume Curs
 	case !named && r.end <= fileSectors:
 		return nil, Cursor{}, nil // The node stopped between creating the file and naming it.
 	case r.file != from.File:
-		return nil, Cursor{}, corrupt(path, "it does not belong to this %s", files.RaftFile)
+		return nil, Cursor{}, corrupt(path, "it does not belong to this %s", format.RaftFile)
 	case r.mayEndAt() < from.Synced:
 		return nil, Cursor{}, corrupt(path, "it is older than %s: it ends at position %d, before %d",
-			files.RaftFile, r.end, from.Synced)
+			format.RaftFile, r.end, from.Synced)
 	}
 
 	next := from.Next
@@ -64,7 +64,7 @@ func read(path string, from Cursor, salvage bool) (records [][]byte, resume Curs
 	for _, s := range r.sectors {
 		if s.position >= next && s.start != next {
 			return nil, Cursor{}, corrupt(path, "the record at position %d is missing, but a later one exists, "+
-				"so the disk has lost a write or %s is an old copy", next, files.RaftFile)
+				"so the disk has lost a write or %s is an old copy", next, format.RaftFile)
 		}
 	}
 	// Synced stays as it is. After a kill or a failed sync, the last record may be only in the kernel's
@@ -87,13 +87,13 @@ type ring struct {
 func readRing(path string) (*ring, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, &files.IOError{Path: path, Op: "open", Err: err}
+		return nil, &format.IOError{Path: path, Op: "open", Err: err}
 	}
 	defer f.Close()
 	b := make([]byte, fileBytes+1) // The additional byte reveals a file that is too long.
 	n, err := io.ReadFull(f, b)
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-		return nil, &files.IOError{Path: path, Op: "read", Err: err}
+		return nil, &format.IOError{Path: path, Op: "read", Err: err}
 	}
 	return decodeRing(path, b[:n])
 }
@@ -112,7 +112,7 @@ func decodeRing(path string, b []byte) (*ring, error) {
 			r.sectors[i], r.file, r.end = s, s.file, max(r.end, s.position+1)
 		case r.damage != nil:
 		case !valid:
-			r.damage = corrupt(path, "sector %d: %v", i, files.ErrChecksum)
+			r.damage = corrupt(path, "sector %d: %v", i, format.ErrChecksum)
 		default:
 			r.damage = corrupt(path, "sector %d was written for another place", i)
 		}
@@ -165,6 +165,6 @@ func (r *ring) recordAt(start uint64) (record []byte, whole bool) {
 	return record[:want.length], true
 }
 
-func corrupt(path, format string, args ...any) error {
-	return &files.CorruptError{Path: path, What: fmt.Sprintf(format, args...)}
+func corrupt(path, number string, args ...any) error {
+	return &format.CorruptError{Path: path, What: fmt.Sprintf(number, args...)}
 }

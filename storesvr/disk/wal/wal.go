@@ -21,7 +21,7 @@ import (
 	"syscall"
 
 	durable "github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 // DirectoryFormat is the format of a data directory that may use the file. Releases without the file
@@ -58,16 +58,16 @@ type File struct {
 // Create atomically replaces the file at path with an empty one, and returns its beginning. It fails with ENOSPC
 // unless as much space again stays free, because a disk that it filled even briefly could stop the store.
 func Create(path string) (Cursor, error) {
-	if free, err := files.Free(filepath.Dir(path)); err == nil && free < 2*fileBytes {
+	if free, err := format.Free(filepath.Dir(path)); err == nil && free < 2*fileBytes {
 		err := fmt.Errorf("it needs %d MiB free: %w", 2*fileBytes>>20, syscall.ENOSPC)
-		return Cursor{}, &files.IOError{Path: path, Op: "create", Err: err}
+		return Cursor{}, &format.IOError{Path: path, Op: "create", Err: err}
 	}
 	var random [8]byte
 	_, _ = rand.Read(random[:]) // it never fails
 	id := binary.LittleEndian.Uint64(random[:]) | 1
 	err := durable.Write(path, durable.Private, func(w io.Writer) error { return writeEmpty(w, id) })
 	if err != nil {
-		return Cursor{}, &files.IOError{Path: path, Op: "create", Err: err}
+		return Cursor{}, &format.IOError{Path: path, Op: "create", Err: err}
 	}
 	return Cursor{File: id, Next: fileSectors, Synced: fileSectors}, nil
 }
@@ -93,7 +93,7 @@ func writeEmpty(w io.Writer, id uint64) error {
 func Open(path string, end Cursor) (*File, error) {
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
-		return nil, &files.IOError{Path: path, Op: "open", Err: err}
+		return nil, &format.IOError{Path: path, Op: "open", Err: err}
 	}
 	return &File{file: file, sync: syncData, end: end}, nil
 }
@@ -118,10 +118,10 @@ func (f *File) Append(record []byte) (Cursor, error) {
 		f.buffer, record = appendSector(f.buffer, h, record[:n]), record[n:]
 	}
 	if err := f.writeAround(offsetOf(start), f.buffer); err != nil {
-		return Cursor{}, &files.IOError{Path: f.file.Name(), Op: "write", Err: err}
+		return Cursor{}, &format.IOError{Path: f.file.Name(), Op: "write", Err: err}
 	}
 	if err := f.sync(f.file); err != nil {
-		return Cursor{}, &files.IOError{Path: f.file.Name(), Op: "sync", Err: err}
+		return Cursor{}, &format.IOError{Path: f.file.Name(), Op: "sync", Err: err}
 	}
 	f.end.Next, f.end.Synced = end, end
 	return f.end, nil
@@ -140,7 +140,7 @@ func (f *File) writeAround(offset int, b []byte) error {
 // Close closes the file.
 func (f *File) Close() error {
 	if err := f.file.Close(); err != nil {
-		return &files.IOError{Path: f.file.Name(), Op: "close", Err: err}
+		return &format.IOError{Path: f.file.Name(), Op: "close", Err: err}
 	}
 	return nil
 }

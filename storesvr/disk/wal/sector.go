@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 const (
@@ -13,7 +13,7 @@ const (
 	// headerBytes is the size of the encoded header.
 	headerBytes = 8 + 8 + 8 + 4
 	// payloadBytes is what remains of a sector between its header and its checksum.
-	payloadBytes = sectorBytes - headerBytes - files.SumBytes
+	payloadBytes = sectorBytes - headerBytes - format.SumBytes
 
 	// A record fills whole pages, so that a write never touches the page of an earlier record, and the
 	// kernel need not read a page before it writes to it.
@@ -55,7 +55,7 @@ func appendSector(dst []byte, h header, payload []byte) []byte {
 	dst = binary.LittleEndian.AppendUint32(dst, h.length)
 	dst = append(dst, payload...)
 	dst = append(dst, make([]byte, payloadBytes-len(payload))...)
-	return binary.LittleEndian.AppendUint32(dst, crc32.Checksum(dst[begin:], files.Castagnoli))
+	return binary.LittleEndian.AppendUint32(dst, crc32.Checksum(dst[begin:], format.Castagnoli))
 }
 
 // sector is a verified sector. Its payload includes the padding.
@@ -66,12 +66,12 @@ type sector struct {
 
 // decodeSector returns false if the checksum does not match.
 func decodeSector(b []byte) (sector, bool) {
-	body, sum := b[:sectorBytes-files.SumBytes], b[sectorBytes-files.SumBytes:]
+	body, sum := b[:sectorBytes-format.SumBytes], b[sectorBytes-format.SumBytes:]
 	h := header{
 		file:     binary.LittleEndian.Uint64(body),
 		position: binary.LittleEndian.Uint64(body[8:]),
 		start:    binary.LittleEndian.Uint64(body[16:]),
 		length:   binary.LittleEndian.Uint32(body[24:]),
 	}
-	return sector{h, body[headerBytes:]}, crc32.Checksum(body, files.Castagnoli) == binary.LittleEndian.Uint32(sum)
+	return sector{h, body[headerBytes:]}, crc32.Checksum(body, format.Castagnoli) == binary.LittleEndian.Uint32(sum)
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/testkit/golden"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
 var must = testenv.Must
@@ -32,7 +32,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T) *fixture {
-	f := &fixture{t: t, path: filepath.Join(t.TempDir(), files.WALFile), random: rand.New(rand.NewPCG(1, 2))}
+	f := &fixture{t: t, path: filepath.Join(t.TempDir(), format.WALFile), random: rand.New(rand.NewPCG(1, 2))}
 	start, err := Create(f.path)
 	must(t, err)
 	f.open(start)
@@ -110,7 +110,7 @@ func (f *fixture) restart() {
 func (f *fixture) expectCorrupt(from Cursor, text string) {
 	f.t.Helper()
 	_, _, err := Read(f.path, from)
-	var corrupt *files.CorruptError
+	var corrupt *format.CorruptError
 	if !errors.As(err, &corrupt) || corrupt.Path != f.path || !strings.Contains(err.Error(), text) {
 		f.t.Fatalf("got %v, want corruption of the file with %q", err, text)
 	}
@@ -199,7 +199,7 @@ func TestEveryBitFlipIsDetectedInEverySector(t *testing.T) {
 	for offset := 0; offset < fileBytes; offset += sectorBytes {
 		at, bit := offset+f.random.IntN(sectorBytes), byte(1)<<f.random.IntN(8)
 		b[at] ^= bit
-		if r, err := decodeRing(f.path, b); err != nil || !errors.As(r.damage, new(*files.CorruptError)) {
+		if r, err := decodeRing(f.path, b); err != nil || !errors.As(r.damage, new(*format.CorruptError)) {
 			t.Fatalf("a flip in byte %d: %v", at, err)
 		}
 		b[at] ^= bit
@@ -257,7 +257,7 @@ func TestDamageIsRefused(t *testing.T) {
 		},
 		"a missing file": func(f *fixture) {
 			must(f.t, os.Remove(f.path))
-			var missing *files.MissingError
+			var missing *format.MissingError
 			if _, _, err := Read(f.path, f.drained); !errors.As(err, &missing) || missing.Path != f.path {
 				f.t.Fatal(err)
 			}
@@ -310,7 +310,7 @@ func TestAppendSyncsOnceAfterItHasWrittenTheRecord(t *testing.T) {
 func TestFailedSyncNamesTheFile(t *testing.T) {
 	f := newFixture(t)
 	f.file.sync = func(*os.File) error { return syscall.EIO }
-	var failed *files.IOError
+	var failed *format.IOError
 	if _, err := f.file.Append(nil); !errors.As(err, &failed) || failed.Path != f.path || !errors.Is(err, syscall.EIO) {
 		t.Error(err)
 	}
@@ -341,7 +341,7 @@ func TestSalvageAcceptsDamageOnlyOutsideTheAcknowledgedRecords(t *testing.T) {
 		got, _, err := Salvage(f.path, f.drained)
 		if readable && (err != nil || !slices.EqualFunc(got, f.records, bytes.Equal)) {
 			t.Errorf("damage at %d: %d records, %v", position, len(got), err)
-		} else if !readable && !errors.As(err, new(*files.CorruptError)) {
+		} else if !readable && !errors.As(err, new(*format.CorruptError)) {
 			t.Errorf("damage at %d, which may hide a record: %v", position, err)
 		}
 	}
