@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/logwriter"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
@@ -84,7 +84,7 @@ func (w *wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.Ap
 		return err
 	}
 	time.Sleep(w.g.roundTrip)
-	if w.g.likeTCP && quorum.IsHeartbeat(q) {
+	if w.g.likeTCP && logwriter.IsHeartbeat(q) {
 		return w.sendHeartbeat(string(id), q, r)
 	}
 	return w.Transport.AppendEntries(id, to, q, r)

@@ -15,9 +15,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/internal/logwriter"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/logwriter"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )

@@ -11,9 +11,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/storesvr/internal/logwriter"
-	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/logwriter"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -28,7 +27,7 @@ type calls struct {
 	failure             *notify.Failure
 	transferTimeoutTerm atomic.Uint64
 	contact             *guard.Contacts
-	acks                *quorum.Acks
+	acks                *logwriter.Acks
 	writer              *logwriter.Writer
 	// wantHeartbeats asks sendHeartbeats for a round of heartbeats.
 	wantHeartbeats chan struct{}

@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/seqsvr/seqsvr/storesvr/internal/logwriter"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/logwriter"
 )
 
 // Speeds is what a node has measured of its disk and its network.

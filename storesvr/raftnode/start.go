@@ -10,10 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
-	"github.com/seqsvr/seqsvr/storesvr/internal/logwriter"
-	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/logwriter"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
@@ -21,7 +20,7 @@ import (
 // it closes the storage and the transport.
 func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
 	g := &Group{
-		calls: calls{cfg: cfg, inFlight: notify.NewInFlight(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts(), acks: quorum.NewAcks()},
+		calls: calls{cfg: cfg, inFlight: notify.NewInFlight(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts(), acks: logwriter.NewAcks()},
 		st:    st, log: cfg.Logger, leadership: make(chan bool, 16),
 	}
 	g.admit = g.admitEntry

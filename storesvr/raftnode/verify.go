@@ -93,7 +93,7 @@ func (c *calls) sendHeartbeats() {
 			return
 		}
 		confirmed := c.newCheck(c.raft.CurrentTerm())
-		// The future is ignored. It proves nothing (see package quorum), and it never completes if a
+		// The future is ignored. It proves nothing (see logwriter.Acks), and it never completes if a
 		// member that it counts on is removed.
 		c.raft.VerifyLeader()
 		// Keep few futures open: Raft cannot shut down while more are than its channel holds.

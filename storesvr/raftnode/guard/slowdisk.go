@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/logwriter"
 )
 
 // StuckShare limits a log write to 1/StuckShare of the Raft timeout. A leader whose write takes
@@ -53,7 +53,7 @@ type Transport struct {
 	Leads func(term uint64) bool
 	// Acks, if set, records the replies. Pipelined ones are left out: heartbeats are enough to
 	// confirm leadership, and they do not wait for a follower's disk.
-	Acks *quorum.Acks
+	Acks *logwriter.Acks
 }
 
 func (s *Transport) stuck(term uint64) error {
@@ -75,10 +75,10 @@ func (s *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *ra
 		}
 		sent := time.Now()
 		err := s.send(id, to, q, r)
-		if quorum.IsHeartbeat(q) && s.deposed(q.Term) == nil {
+		if logwriter.IsHeartbeat(q) && s.deposed(q.Term) == nil {
 			s.Contact.heartbeat(id, sent, err)
 		}
-		if err == nil || quorum.IsHeartbeat(q) || !s.Contact.await(id, s.Leaving) {
+		if err == nil || logwriter.IsHeartbeat(q) || !s.Contact.await(id, s.Leaving) {
 			return err
 		}
 	}

@@ -1,10 +1,4 @@
-// Package quorum confirms that a Raft leader still leads, without any assumption about timing.
-//
-// Raft's VerifyLeader is not enough. It counts any reply that arrives after the call, even one to a
-// request that was sent before it, and the followers may have elected another leader since they
-// sent that reply. It also counts non-voters. Acks counts only the replies of voters to requests
-// that were sent after the check began.
-package quorum
+package logwriter
 
 import (
 	"sync"
@@ -13,6 +7,13 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
+
+// This file confirms that a Raft leader still leads, without any assumption about timing.
+//
+// Raft's VerifyLeader is not enough. It counts any reply that arrives after the call, even one to a
+// request that was sent before it, and the followers may have elected another leader since they
+// sent that reply. It also counts non-voters. Acks counts only the replies of voters to requests
+// that were sent after the check began.
 
 // IsHeartbeat identifies a heartbeat by the same rule as Raft's own transport.
 func IsHeartbeat(q *raft.AppendEntriesRequest) bool {

@@ -18,7 +18,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
 )
 
 const reviewedLibrary = "github.com/hashicorp/raft v1.7.3"
@@ -27,7 +26,7 @@ func TestLibraryIsTheReviewedVersion(t *testing.T) {
 	mod, err := os.ReadFile("../../../go.mod")
 	must(t, err)
 	if used := regexp.MustCompile(`github\.com/hashicorp/raft [^\r\n]*`).FindAllString(string(mod), -1); !slices.Equal(used, []string{reviewedLibrary}) {
-		t.Errorf("go.mod has %q: check its source against the assumptions in storesvr/internal/logwriter/doc.go, then change reviewedLibrary", used)
+		t.Errorf("go.mod has %q: check its source against the assumptions in storesvr/raftnode/logwriter/doc.go, then change reviewedLibrary", used)
 	}
 }
 
@@ -62,7 +61,7 @@ func (p *peers) RequestVote(_ raft.ServerID, _ raft.ServerAddress, q *raft.Reque
 }
 
 func (p *peers) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
-	if quorum.IsHeartbeat(q) {
+	if IsHeartbeat(q) {
 		p.heartbeats.Add(1)
 	}
 	r.Term, r.Success, r.LastLog = q.Term, true, 1000 // as if they had every entry
@@ -279,7 +278,7 @@ func TestLibraryTakesOnlyARequestWithFourZeroFieldsForAHeartbeat(t *testing.T) {
 		q.RPCHeader, q.Term = from("b"), 1
 		var reply raft.AppendEntriesResponse
 		must(t, network.AppendEntries("a", network.LocalAddr(), &q, &reply))
-		if reply.Success != quorum.IsHeartbeat(&q) {
+		if reply.Success != IsHeartbeat(&q) {
 			t.Errorf("%+v reached the heartbeat handler: %v", q, reply.Success)
 		}
 	}

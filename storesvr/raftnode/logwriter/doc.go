@@ -53,7 +53,7 @@
 //   - Entries get their indexes in the order in which the calls of Apply have returned.
 //   - Entries stay unchanged after StoreLogs has returned.
 //   - Every election but a transfer begins with a pre-vote.
-//   - A heartbeat is a request with four zero fields (quorum.IsHeartbeat).
+//   - A heartbeat is a request with four zero fields (IsHeartbeat).
 //   - VerifyLeader sends heartbeats at once.
 //   - Each round of an election reads ElectionTimeout again.
 //   - When HeartbeatTimeout falls, a follower checks its last contact at once, and a candidate restarts

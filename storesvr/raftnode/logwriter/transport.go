@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/internal/latency"
-	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
 )
 
 // campaignWriteMax is how long a write may be in progress on a node that asks for votes. A node whose
@@ -104,7 +103,7 @@ func (t *Transport) refusePreVote(rpc raft.RPC) bool {
 func (t *Transport) storeTermOf(request any) error {
 	switch q := request.(type) {
 	case *raft.AppendEntriesRequest:
-		if !quorum.IsHeartbeat(q) {
+		if !IsHeartbeat(q) {
 			return t.writer.storeTerm(q.Term)
 		}
 	case *raft.InstallSnapshotRequest:
@@ -175,7 +174,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *ra
 	if err := t.Network.AppendEntries(id, to, q, r); err != nil {
 		return err
 	}
-	if quorum.IsHeartbeat(q) {
+	if IsHeartbeat(q) {
 		t.writer.followers.update(id, q.Term, func(p *follower) { p.noteHeartbeat(time.Since(sent)) })
 		return nil
 	}
