@@ -77,7 +77,7 @@ linters:
             - "!**/client/openim/internal/**/*.go"
             - "!**/internal/testkit/fake/*.go"
             - "!**/internal/testkit/backuptest/*.go" # shared by the tests of the stores and of the tools
-            - "!**/internal/rebuild/*.go" # shared by seqsvr recover and the simulator
+            - "!**/storesvr/recovery/*.go" # shared by seqsvr recover and the simulator
             - "!**/internal/brief/*.go" # shared by the commands and the HTTP API
             - "!**/internal/missingranges/*.go" # shared by seqctl and the HTTP API
             - "!$test"

@@ -9,9 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/seqsvr/seqsvr/internal/bucket"
-	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/backup/bucket"
 )
 
 // CheckNoBackups returns an error if BackupDir or BackupURL shows that the cluster has existed before, or
@@ -45,7 +44,7 @@ func (c *Config) findLocalBackup() (string, error) {
 		if strings.HasPrefix(name, backup.FilePrefix(c.Set, c.ID)) {
 			return path, nil
 		}
-		if !e.Type().IsRegular() && e.Type() != fs.ModeSymlink || !strings.Contains(name, retention.Suffix) {
+		if !e.Type().IsRegular() && e.Type() != fs.ModeSymlink || !strings.Contains(name, backup.Suffix) {
 			continue
 		}
 		cluster, err := clusterOfBackup(path)
@@ -84,7 +83,7 @@ func (c *Config) findUploadedBackup(ctx context.Context) (string, error) {
 	defer folder.Close()
 	names, err := folder.List(ctx)
 	for _, name := range names {
-		if strings.Contains(name, retention.Suffix) {
+		if strings.Contains(name, backup.Suffix) {
 			return url.Join(name).Plain(), nil
 		}
 	}

@@ -14,11 +14,9 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
-	"github.com/seqsvr/seqsvr/storesvr/internal/census"
-	"github.com/seqsvr/seqsvr/storesvr/internal/offsite"
+	"github.com/seqsvr/seqsvr/storesvr/backup/offsite"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
 	"github.com/seqsvr/seqsvr/storesvr/moves"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -48,7 +46,7 @@ type Node struct {
 	// ctx ends when the node begins to stop.
 	ctx    context.Context
 	cancel context.CancelFunc
-	census *census.Census
+	census *census
 
 	stopOnce sync.Once
 	stopped  chan struct{}
@@ -65,7 +63,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 		spaces = nil // an added Set fetches its key spaces from the directory Set
 	}
 	cfg = cfg.withDefaults()
-	policy := retention.Policy{Prefix: backup.FilePrefix(cfg.Set, cfg.ID), Every: cfg.BackupEvery, Keep: cfg.BackupKeep}
+	policy := backup.Retention{Prefix: backup.FilePrefix(cfg.Set, cfg.ID), Every: cfg.BackupEvery, Keep: cfg.BackupKeep}
 	uploads, badURL := offsite.New(cfg.BackupDir, cfg.BackupURL, policy, cfg.Logger)
 	if err := cmp.Or(cfg.validate(), badURL); err != nil {
 		if c, ok := tr.(raft.WithClose); ok {
@@ -104,7 +102,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 		Node: own, ClusterID: cfg.ClusterID, Directory: cfg.Directory, FreezeTimeout: cfg.FreezeTimeout, PartKeys: cfg.PartKeys,
 		Dial: cfg.DialSets, Free: st.Free, Clock: cfg.Clock, AtStep: cfg.atStep,
 	}, group, n.leader)
-	n.census = census.New(group, n.leader.Counts().Ops.Load)
+	n.census = newCensus(group, n.leader.Counts().Ops.Load)
 	n.admin = admin.New(n.ctx, admin.Config{
 		Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout,
 		Backups: n.backups, Missing: st.Missing, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin,

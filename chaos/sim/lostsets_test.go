@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
-	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -132,7 +132,7 @@ func (p *play) reconcile(own *state.Meta) (current *state.Meta, aborted int) {
 		p.must(p.inspect(set, func(st *state.State) { m = st.Meta.Clone() }), "set %s has no leader", set.name)
 		survivors = append(survivors, &m)
 	}
-	ownership, err := rebuild.Reconcile(own, survivors)
+	ownership, err := recovery.Reconcile(own, survivors)
 	testenv.Must(p.t, err)
 	if ownership == nil {
 		return own, 0

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
-	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -81,11 +81,11 @@ func (x *nemesis) returnOldMembers(set *simSet, recovered string, old []string, 
 // recoverOn replaces a stopped store's disk with a recovered one. The margin is the least that is
 // safe. If reconcile is not nil, it replaces the disk's metadata.
 func (c *Cluster) recoverOn(id string, reconcile func(*state.Meta) *state.Meta) error {
-	return c.recoverOnWith(id, reconcile, func(*rebuild.Plan) {})
+	return c.recoverOnWith(id, reconcile, func(*recovery.Rebuild) {})
 }
 
 // recoverOnWith is recoverOn with a function that may change the plan.
-func (c *Cluster) recoverOnWith(id string, reconcile func(*state.Meta) *state.Meta, change func(*rebuild.Plan)) error {
+func (c *Cluster) recoverOnWith(id string, reconcile func(*state.Meta) *state.Meta, change func(*recovery.Rebuild)) error {
 	old := string(c.swapDisk(id, nil).(fileDrive))
 	rebuilt := c.newDrive().(fileDrive)
 	c.swapDisk(id, rebuilt)
@@ -124,10 +124,10 @@ func (c *Cluster) recoverOnWith(id string, reconcile func(*state.Meta) *state.Me
 	if c.owners != nil {
 		c.owners.rewound(c.setOf(id).name, 0)
 	}
-	plan := rebuild.Plan{
+	plan := recovery.Rebuild{
 		Backup: path, Meta: summary.Meta, Supersedes: summary.Meta.Genesis.BootstrapID,
 		Self:    state.StoreNode{ID: id, RaftAddr: raftAddr(id), RPCAddr: rpcAddr(id)},
-		Reopens: []rebuild.Reopen{{TimeMS: time.Now().UnixMilli(), Margin: margin}},
+		Reopens: []recovery.Reopen{{TimeMS: time.Now().UnixMilli(), Margin: margin}},
 	}
 	change(&plan)
 	return plan.Build(string(rebuilt))

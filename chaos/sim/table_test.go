@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -52,7 +52,7 @@ func (s tableSource) Each(emit func(terms.Key, state.Record, []state.Gap) error)
 
 // addTable makes a recovery take the space doomed from a table with every number that has left a server.
 // It returns false if seqsvr recover would refuse the table.
-func (p *dropPlay) addTable(plan *rebuild.Plan) bool {
+func (p *dropPlay) addTable(plan *recovery.Rebuild) bool {
 	importing := func(in *state.Incoming) bool { return in.Phase == state.InImporting && in.Range.Space == doomed.ID }
 	if terms.IsDropped(plan.Meta.Spaces(), doomed.ID) || slices.ContainsFunc(slices.Collect(maps.Values(plan.Meta.In)), importing) {
 		return false
@@ -83,7 +83,7 @@ func (p *dropPlay) recoverSet(set *simSet, withTable bool) (tookTable bool) {
 	}
 	other := p.sets[1-slices.Index(p.sets, set)]
 	before := p.skippedByRestores(other)
-	testenv.Must(p.t, p.recoverOnWith(set.stores[0], reconcile, func(plan *rebuild.Plan) {
+	testenv.Must(p.t, p.recoverOnWith(set.stores[0], reconcile, func(plan *recovery.Rebuild) {
 		tookTable = withTable && p.addTable(plan)
 	}))
 	p.startStore(set.stores[0])

@@ -9,14 +9,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
-	"github.com/seqsvr/seqsvr/internal/bucket/buckettest"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
 func TestRestoreDownloadsOneOfEighteenBackups(t *testing.T) {
@@ -78,7 +78,7 @@ func TestRestoreOfOneSetTouchesAnotherOnlyIfItIsBehind(t *testing.T) {
 	expectRun(t, server, "", restore, 0, "Set s1 is open and ahead")
 	expectRun(t, server, "", "current 7 70 -o json", 0, `"7","current":105`, `"70","current":5`)
 
-	c, err := copies.ReadNamed(t.Context(), file+".s1", io.Discard)
+	c, err := recovery.ReadNamed(t.Context(), file+".s1", io.Discard)
 	testenv.Must(t, err)
 	ahead := backuptest.Set{Meta: *c.Meta, Applied: c.Applied, UIDs: map[uint64]terms.Seq{70: 9000}}
 	testenv.Must(t, os.WriteFile(c.Name, ahead.Backup(c.Made), 0o600))
@@ -90,7 +90,7 @@ func TestNewerBackupInTheBucketClosesTheSet(t *testing.T) {
 	testenv.Slow(t)
 	store, dir := buckettest.StartMemory(t), t.TempDir()
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Store: func(c *node.StoreConfig) { c.BackupDir, c.BackupURL = dir, store.URL }})
-	own, err := copies.ReadNamed(t.Context(), awaitBackup(t, dir, " 0 keys"), io.Discard)
+	own, err := recovery.ReadNamed(t.Context(), awaitBackup(t, dir, " 0 keys"), io.Discard)
 	testenv.Must(t, err)
 	ahead := backuptest.Set{Meta: *own.Meta, Applied: own.Applied + 1e6, UIDs: map[uint64]terms.Seq{7: 9000}}
 	testenv.Must(t, c.RestartStores(t.Context(), "s1", func(string) error {
@@ -134,7 +134,7 @@ func TestRestoreTurnsLoginsOffOnlyWithItsOwnFlag(t *testing.T) {
 	file, login := filepath.Join(dir, "b"), " --token-file "+filepath.Join(dir, "token")
 	expectRun(t, server, "", "user add root --role admin --out "+filepath.Join(dir, "token"), 0)
 	expectRun(t, server, "", "backup "+file+login, 0)
-	c, err := copies.ReadNamed(t.Context(), file, io.Discard)
+	c, err := recovery.ReadNamed(t.Context(), file, io.Discard)
 	testenv.Must(t, err)
 	later := backuptest.Set{Meta: *c.Meta, Applied: c.Applied}
 	later.Users.Version, later.Users.List = later.Users.Version+1, nil

@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
 func TestBackupReplacesOnlyAFileThatItContinues(t *testing.T) {
@@ -24,7 +24,7 @@ func TestBackupReplacesOnlyAFileThatItContinues(t *testing.T) {
 		expectRun(t, server, "", command, 0)
 		expectRun(t, server, "", "backup "+file, 0, file)
 	}
-	own, err := copies.ReadNamed(t.Context(), file, io.Discard)
+	own, err := recovery.ReadNamed(t.Context(), file, io.Discard)
 	testenv.Must(t, err)
 	for name, c := range map[string]struct {
 		old  *backuptest.Set

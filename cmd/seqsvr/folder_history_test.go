@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -292,7 +291,7 @@ func (h *history) backUp(l *life, set int) {
 	s := l.sets[set]
 	h.now = h.now.Add(time.Minute)
 	s.Applied++
-	path := filepath.Join(h.dir, retention.Policy{Prefix: backup.FilePrefix(s.Genesis.Set, l.node)}.Name(h.now))
+	path := filepath.Join(h.dir, backup.Retention{Prefix: backup.FilePrefix(s.Genesis.Set, l.node)}.Name(h.now))
 	testenv.Must(h, os.WriteFile(path, s.Backup(h.now), 0o600))
 	h.files[path] = &saved{of: l, made: h.now, set: s.Genesis.Set, moves: s.MovesEnded, spaces: s.Spaces(), keys: map[uint64]terms.Seq{}}
 	for key := range modelKeys {

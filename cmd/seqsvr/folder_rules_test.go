@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
@@ -24,6 +23,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -185,7 +185,7 @@ func (h *history) checkVerifyAndRestore() {
 	next := &attempt{source: filepath.Join(h.TempDir(), "next")}
 	_, err = h.seqctl("backup", server)(next)
 	testenv.Must(h, err)
-	result, err := copies.ReadNamed(h.Context(), next.source, io.Discard)
+	result, err := recovery.ReadNamed(h.Context(), next.source, io.Discard)
 	testenv.Must(h, err)
 	h.checkRules(restored, result.Meta, opened)
 	if ancestors := result.Meta.Recovery.Ancestors; ancestors[h.prod.id] == 0 || len(ancestors) != len(h.prod.ancestors)+1 {
@@ -194,35 +194,35 @@ func (h *history) checkVerifyAndRestore() {
 }
 
 // prepare plans a restore into a running cluster.
-func (h *history) prepare(a *attempt, q copies.Request) (*copies.Plan, *copies.Survey, error) {
-	survey := &copies.Survey{Exclude: a.exclude, Notes: io.Discard}
+func (h *history) prepare(a *attempt, q recovery.Request) (*recovery.Plan, *recovery.Survey, error) {
+	survey := &recovery.Survey{Exclude: a.exclude, Notes: io.Discard}
 	testenv.Must(h, survey.AddNamed(h.Context(), []string{a.source}))
 	q.Margin, q.Exclude = folderMargin, a.exclude
-	plan, err := copies.Prepare(h.Context(), survey, q, "")
+	plan, err := recovery.Prepare(h.Context(), survey, q, "")
 	return plan, survey, err
 }
 
 // checkLostSet plans the restore of a lost Set in the running cluster.
 func (h *history) checkLostSet() {
 	healthy, lost := h.prod.sets[0], h.prod.sets[1]
-	q := copies.Request{Cluster: "c", ClusterID: h.prod.id, Spaces: healthy.Spaces(), Margin: folderMargin, Sets: []copies.TargetSet{
-		{Name: "s1", Ranges: copies.RangesOf(healthy.Ranges, healthy.Spaces())},
-		{Name: "s2", Ranges: copies.RangesOf(lost.Ranges, lost.Spaces()), Closed: true, Lost: true},
+	q := recovery.Request{Cluster: "c", ClusterID: h.prod.id, Spaces: healthy.Spaces(), Margin: folderMargin, Sets: []recovery.TargetSet{
+		{Name: "s1", Ranges: recovery.RangesOf(healthy.Ranges, healthy.Spaces())},
+		{Name: "s2", Ranges: recovery.RangesOf(lost.Ranges, lost.Spaces()), Closed: true, Lost: true},
 	}}
-	var plan, byHeads *copies.Plan
+	var plan, byHeads *recovery.Plan
 	a := h.followAdvice(h.source(""), func(a *attempt) (_ string, err error) {
 		var out strings.Builder
-		var survey *copies.Survey
+		var survey *recovery.Survey
 		if plan, survey, err = h.prepare(a, q); err == nil {
 			plan.Print(&out)
 			// For a bucket, the heads alone decide.
 			q.Exclude = a.exclude
-			byHeads, err = copies.Decide(survey.Copies, q)
+			byHeads, err = recovery.Decide(survey.Copies, q)
 		}
 		return out.String(), err
 	})
 	testenv.Must(h, a.err)
-	for _, p := range []*copies.Plan{plan, byHeads} {
+	for _, p := range []*recovery.Plan{plan, byHeads} {
 		opened := map[uint64]terms.Seq{}
 		for key := range modelKeys {
 			for _, c := range p.Load {
@@ -237,17 +237,17 @@ func (h *history) checkLostSet() {
 }
 
 // checkHealthySet checks that the open Set is advanced if, and only if, it is behind a backup of its cluster.
-func (h *history) checkHealthySet(plan *copies.Plan, target copies.TargetSet) {
+func (h *history) checkHealthySet(plan *recovery.Plan, target recovery.TargetSet) {
 	behind := false
 	for _, c := range plan.Load {
 		for key, n := range h.files[c.Name].keys {
 			behind = behind || plan.Owns(c) && h.prod.owner(key) == 0 && n > h.prod.value(key)
 		}
 	}
-	spared, err := plan.Spares(h.Context(), target, func() (*copies.Copy, error) {
+	spared, err := plan.Spares(h.Context(), target, func() (*recovery.Copy, error) {
 		path := filepath.Join(h.TempDir(), "live")
 		testenv.Must(h, os.WriteFile(path, h.prod.sets[0].Backup(time.Now()), 0o600))
-		return copies.ReadNamed(h.Context(), path, io.Discard)
+		return recovery.ReadNamed(h.Context(), path, io.Discard)
 	})
 	if err != nil || spared == behind {
 		h.Fatalf("healthy Set: behind is %v, and spared is %v: %v", behind, spared, err)
@@ -260,7 +260,7 @@ func (h *history) checkWrongFile() {
 	if wrong == "" {
 		return
 	}
-	_, _, err := h.prepare(&attempt{source: wrong}, copies.Request{Cluster: "c", Sets: []copies.TargetSet{{Name: "s1", Closed: true, Lost: true}}})
+	_, _, err := h.prepare(&attempt{source: wrong}, recovery.Request{Cluster: "c", Sets: []recovery.TargetSet{{Name: "s1", Closed: true, Lost: true}}})
 	if !strings.Contains(fmt.Sprint(err), "this cluster is named c") {
 		h.Fatalf("wrong file: %s is accepted, or refused for another reason: %v", wrong, err)
 	}

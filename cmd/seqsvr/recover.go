@@ -16,41 +16,39 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/internal/fromtable"
-	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
-// A recovery keeps these temporary files in the data directory: a backup of the node's own data, and
+// A recovering keeps these temporary files in the data directory: a backup of the node's own data, and
 // the maximum of all copies.
 const (
 	salvageFile = ".backup-own"
 	mergedFile  = ".backup-merged"
 )
 
-// recovery holds the settings of seqsvr recover, and rebuilds the data directory before the node
+// recovering holds the settings of seqsvr recover, and rebuilds the data directory before the node
 // starts.
-type recovery struct {
+type recovering struct {
 	*config.Combined
 	backups                      []string
-	exclude                      copies.Exclusions
-	margin                       restores.MarginFlag
+	exclude                      recovery.Exclusions
+	margin                       recovery.MarginFlag
 	counters                     fromtable.Files
 	yes, noStart, allowLoginsOff bool
 	others                       survivors
 }
 
 func recoverCommand() *cobra.Command {
-	r := &recovery{Combined: &config.Combined{}}
+	r := &recovering{Combined: &config.Combined{}}
 	cmd := nodeCommand("recover", "Rebuild a Set that has lost its quorum on this node, and run it", `  seqsvr recover --config /etc/seqsvr/seqsvr.yaml
   seqsvr recover --config /etc/seqsvr/seqsvr.yaml --backup chat.seqbackup
   seqsvr recover --config /etc/seqsvr/seqsvr.yaml --backup s3://backups/chat
@@ -81,10 +79,10 @@ It accepts the same file, environment variables and flags as seqsvr run.`
 	return cmd
 }
 
-var _ daemon.Preparer = (*recovery)(nil)
+var _ daemon.Preparer = (*recovering)(nil)
 
 // Prepare implements daemon.Preparer.
-func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
+func (r *recovering) Prepare(cmd *cobra.Command) (start bool, err error) {
 	ctx, dir, out := cmd.Context(), r.Store.Data, cmd.ErrOrStderr()
 	defer r.counters.Close()
 	if err := r.counters.Open(); err != nil {
@@ -98,7 +96,7 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 		return false, err
 	}
 	defer func() { _ = r.removeTemporaryFiles() }()
-	survey := &copies.Survey{Exclude: r.exclude, Notes: out}
+	survey := &recovery.Survey{Exclude: r.exclude, Notes: out}
 	defer survey.Close()
 	chosen, err := r.plan(ctx, survey)
 	if err != nil {
@@ -112,7 +110,7 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	if backups := r.Store.BackupDir; backups != "" && !r.exclude.Has(backups) {
 		_ = files.MkdirAll(backups, 0o700) // Writing the journal reports a failure.
 	}
-	journal, err := restores.ReadJournal(survey.Journals)
+	journal, err := recovery.ReadJournal(survey.Journals)
 	if err != nil {
 		return false, err
 	}
@@ -165,16 +163,16 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	}
 
 	now := time.Now().UnixMilli()
-	plan := rebuild.Plan{
+	plan := recovery.Rebuild{
 		Backup: filepath.Join(dir, mergedFile), Meta: merged.Meta, Supersedes: r.newestBootstrapID(all),
 		Self:    state.StoreNode{ID: r.Store.Node, RaftAddr: r.Store.RaftAdvertise, RPCAddr: r.Store.RPCAdvertise},
-		Reopens: append(earlier, rebuild.Reopen{TimeMS: now, Margin: terms.Seq(assumed.Margin), Exempt: exempt}),
+		Reopens: append(earlier, recovery.Reopen{TimeMS: now, Margin: terms.Seq(assumed.Margin), Exempt: exempt}),
 		Event: state.Event{
 			TimeMS: now, Kind: "recover", Set: g.Set, About: r.Store.Node,
 			Detail: fmt.Sprintf("from %s, with a margin of %d%s", data, assumed.Margin, exception),
 		},
 	}
-	entry := restores.Entry{
+	entry := recovery.JournalEntry{
 		TimeMS: now, Cluster: g.Cluster, TargetID: g.ClusterID, Margin: assumed.Margin, Reopened: true,
 		Sets: []string{g.Set}, Exports: exports, Pending: []string{r.Store.Node},
 	}
@@ -206,7 +204,7 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 
 // claimDirectory checks that the node is stopped, and that the current user owns the data
 // directory.
-func (r *recovery) claimDirectory() error {
+func (r *recovering) claimDirectory() error {
 	dir := r.Store.Data
 	if err := files.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -225,7 +223,7 @@ func (r *recovery) claimDirectory() error {
 }
 
 // removeTemporaryFiles also removes those that an interrupted recovery left behind.
-func (r *recovery) removeTemporaryFiles() error {
+func (r *recovering) removeTemporaryFiles() error {
 	dir := r.Store.Data
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
@@ -237,22 +235,22 @@ func (r *recovery) removeTemporaryFiles() error {
 	return err
 }
 
-func (r *recovery) chooseMargin(since time.Time, peak uint64) (restores.Assumption, error) {
-	age, err := restores.AgeOf(since, time.Now())
+func (r *recovering) chooseMargin(since time.Time, peak uint64) (recovery.RateAssumption, error) {
+	age, err := recovery.AgeOf(since, time.Now())
 	if since.IsZero() {
 		age = 0
 		err = fmt.Errorf("the age of the data is unknown, because the Set was closed or its log is empty: "+
 			"pass a newer --backup, or a --margin of at least %d that covers the growth of every key", growth.BaseMargin)
 	}
 	if err != nil && r.margin == 0 {
-		return restores.Assumption{}, err
+		return recovery.RateAssumption{}, err
 	}
-	return restores.Estimate(peak, age).Override(r.margin), nil
+	return recovery.MarginEstimate(peak, age).Override(r.margin), nil
 }
 
 // carryEarlier gives each copy the margins of the restores that it does not include. It returns the
 // restores that the first copy has missed. Their margins are left out, because the merge adds them.
-func carryEarlier(out io.Writer, journal *restores.Journal, all []*copies.Copy) (missed []rebuild.Reopen, err error) {
+func carryEarlier(out io.Writer, journal *recovery.Journal, all []*recovery.Copy) (missed []recovery.Reopen, err error) {
 	for i, c := range all {
 		summary := c.Summary
 		summary.Made = c.AsOf()
@@ -264,7 +262,7 @@ func carryEarlier(out io.Writer, journal *restores.Journal, all []*copies.Copy) 
 			c.Missed += terms.Seq(e.Margin)
 			if i == 0 {
 				fmt.Fprintf(out, "the data may predate the restore of %s: adding its margin of %d\n", time.UnixMilli(e.TimeMS).UTC().Format(time.RFC3339), e.Margin)
-				missed = append(missed, rebuild.Reopen{TimeMS: e.TimeMS})
+				missed = append(missed, recovery.Reopen{TimeMS: e.TimeMS})
 			}
 		}
 	}
@@ -274,7 +272,7 @@ func carryEarlier(out io.Writer, journal *restores.Journal, all []*copies.Copy) 
 // newestBootstrapID returns the latest ID under which this Set was created or recovered, according
 // to the copies and the data directory. The recovery must pick a later ID, even if the clock was
 // set back.
-func (r *recovery) newestBootstrapID(all []*copies.Copy) string {
+func (r *recovering) newestBootstrapID(all []*recovery.Copy) string {
 	newest := all[0].Progress().BootstrapID
 	for _, c := range all {
 		if id := c.Progress().BootstrapID; status.Supersedes(id, newest) {

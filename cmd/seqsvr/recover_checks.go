@@ -11,14 +11,13 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/internal/brief"
-	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -30,7 +29,7 @@ const (
 )
 
 // dialer returns one with the node's certificate, and without a token.
-func (r *recovery) dialer() (rpc.Dialer, error) {
+func (r *recovering) dialer() (rpc.Dialer, error) {
 	own, err := r.Alloc.Security.Open(r.Alloc.Cluster, r.Alloc.Node, zap.NewNop())
 	if err != nil || own == nil {
 		return rpc.Dialer{}, err
@@ -40,7 +39,7 @@ func (r *recovery) dialer() (rpc.Dialer, error) {
 
 // checkCluster refuses the recovery if it would leave two Raft groups serving the same keys, or
 // lose the data of a running member. It asks the given stores and the configured ones.
-func (r *recovery) checkCluster(ctx context.Context, out io.Writer, p *copies.Plan) error {
+func (r *recovering) checkCluster(ctx context.Context, out io.Writer, p *recovery.Plan) error {
 	m := p.Settings()
 	dialer, err := r.dialer()
 	if err != nil {
@@ -50,7 +49,7 @@ func (r *recovery) checkCluster(ctx context.Context, out io.Writer, p *copies.Pl
 	if err := r.checkMembers(ctx, out, dialer, m, storeAddresses(p)); err != nil {
 		return err
 	}
-	if rebuild.Migrating(m) {
+	if recovery.Migrating(m) {
 		return fmt.Errorf("keys were being moved when this data was written, so it cannot tell who owns them: %s", multiSetRemedy)
 	}
 	if m.Directory != nil {
@@ -132,7 +131,7 @@ func setNames(m *state.Meta) (names []string) {
 	return names
 }
 
-func storeAddresses(p *copies.Plan) (addrs []string) {
+func storeAddresses(p *recovery.Plan) (addrs []string) {
 	for _, c := range p.Visible {
 		if p.Owns(c) && c.Set == p.Base.Set {
 			addrs = append(addrs, c.Meta.StoreAddresses()...)
@@ -143,7 +142,7 @@ func storeAddresses(p *copies.Plan) (addrs []string) {
 
 // checkMembers fails if another member runs the Set, or is up and has data. A store without a leader
 // has not applied the end of its log, so nothing that it reports could prove its data to be older.
-func (r *recovery) checkMembers(ctx context.Context, out io.Writer, dialer rpc.Dialer, m *state.Meta, stores []string) error {
+func (r *recovering) checkMembers(ctx context.Context, out io.Writer, dialer rpc.Dialer, m *state.Meta, stores []string) error {
 	addrs := slices.Concat(r.Alloc.Stores, stores)
 	slices.Sort(addrs)
 	var running []string
@@ -172,7 +171,7 @@ func (r *recovery) checkMembers(ctx context.Context, out io.Writer, dialer rpc.D
 		if !r.exclude.Has(node) {
 			return fmt.Errorf("%[1]s is running, and may have newer data of Set %[2]s: nothing was changed: stop %[1]s, save its data with "+
 				"seqctl backup %[1]s.seqbackup --data DIR, and repeat this command with --backup %[1]s.seqbackup; or give that data up with %[3]s",
-				node, m.Genesis.Set, copies.Flag(node))
+				node, m.Genesis.Set, recovery.Flag(node))
 		}
 		fmt.Fprintf(out, "leaving out %s: numbers that only it has can repeat\n", node)
 	}

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
-	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -16,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -90,8 +89,8 @@ func TestRecoveryAcceptsTheRecordOfAFinishedMigration(t *testing.T) {
 			if c.in != 0 {
 				m.In = state.Incomings{1: {Move: 1, Part: 1, Phase: c.in}}
 			}
-			r := &recovery{Combined: &config.Combined{}}
-			err = r.checkCluster(t.Context(), io.Discard, &copies.Plan{Base: &copies.Copy{Summary: backup.Summary{Meta: m}}})
+			r := &recovering{Combined: &config.Combined{}}
+			err = r.checkCluster(t.Context(), io.Discard, &recovery.Plan{Base: &recovery.Copy{Summary: backup.Summary{Meta: m}}})
 			if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
@@ -105,7 +104,7 @@ func TestDirectorysDataShowsWhetherItsMigrationsHaveEnded(t *testing.T) {
 			Directory: &sets.Directory{LastMove: 1, Moves: []sets.Move{{ID: 1, State: moveState}}},
 			Out:       state.Outgoings{1: {Move: 1, Part: 1, Phase: state.OutGone}},
 		}
-		if got := rebuild.Migrating(m); got != want {
+		if got := recovery.Migrating(m); got != want {
 			t.Errorf("%s: migrating is %v", moveState, got)
 		}
 	}

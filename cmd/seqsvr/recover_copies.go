@@ -12,26 +12,26 @@ import (
 	"slices"
 	"time"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // plan surveys every copy that this node can see, and decides which to merge.
-func (r *recovery) plan(ctx context.Context, survey *copies.Survey) (*copies.Plan, error) {
+func (r *recovering) plan(ctx context.Context, survey *recovery.Survey) (*recovery.Plan, error) {
 	if err := survey.AddNamed(ctx, r.backups); err != nil {
 		return nil, err
 	}
-	q := copies.Request{Cluster: r.Store.Cluster, Recover: r.Store.Set, Margin: terms.Seq(r.margin), Exclude: r.exclude}
+	q := recovery.Request{Cluster: r.Store.Cluster, Recover: r.Store.Set, Margin: terms.Seq(r.margin), Exclude: r.exclude}
 	ownErr := r.addOwnData(ctx, survey, &q)
 	for _, folder := range []string{r.Store.BackupDir, r.Store.BackupURL} {
 		if folder == "" {
 			continue
 		}
-		if err := survey.AddFolder(ctx, folder, copies.Nearby); err != nil {
+		if err := survey.AddFolder(ctx, folder, recovery.Nearby); err != nil {
 			return nil, err
 		}
 	}
@@ -39,7 +39,7 @@ func (r *recovery) plan(ctx context.Context, survey *copies.Survey) (*copies.Pla
 	if len(r.backups) == 0 && ownErr != nil {
 		remedy := "use another node, or pass a backup or its folder with --backup"
 		if folder := cmp.Or(r.Store.BackupURL, r.Store.BackupDir); folder != "" {
-			remedy += ", such as " + copies.Quote(folder)
+			remedy += ", such as " + recovery.Quote(folder)
 		}
 		return nil, fmt.Errorf("the data in %s cannot be recovered: %w: %s", r.Store.Data, ownErr, remedy)
 	}
@@ -48,13 +48,13 @@ func (r *recovery) plan(ctx context.Context, survey *copies.Survey) (*copies.Pla
 		return nil, err
 	}
 	r.others.dialer = dialer
-	q.Survivors = func(base *copies.Copy, all []*copies.Copy) []*state.Meta { return r.others.ask(ctx, base, all) }
-	return copies.Prepare(ctx, survey, q, r.Store.Data)
+	q.Survivors = func(base *recovery.Copy, all []*recovery.Copy) []*state.Meta { return r.others.ask(ctx, base, all) }
+	return recovery.Prepare(ctx, survey, q, r.Store.Data)
 }
 
 // addOwnData adds the node's data directory to the survey, and its cluster ID to q. It returns an error if
 // a recovery needs another copy besides.
-func (r *recovery) addOwnData(ctx context.Context, survey *copies.Survey, q *copies.Request) error {
+func (r *recovering) addOwnData(ctx context.Context, survey *recovery.Survey, q *recovery.Request) error {
 	dir := r.Store.Data
 	if survey.Excludes(dir) {
 		return errors.New("it is excluded")
@@ -67,18 +67,18 @@ func (r *recovery) addOwnData(ctx context.Context, survey *copies.Survey, q *cop
 	if missing := (*format.MissingError)(nil); errors.As(err, &missing) && missing.Path == dir {
 		return err // The node has run, but has never received any data.
 	}
-	var own *copies.Copy
+	var own *recovery.Copy
 	if err == nil {
-		own, err = copies.ReadNamed(ctx, path, survey.Notes)
+		own, err = recovery.ReadNamed(ctx, path, survey.Notes)
 	}
 	if err == nil && (own.Set != q.Recover || own.Meta.Genesis.Cluster != q.Cluster) {
 		err = fmt.Errorf("it is from Set %s of %s, but this node is configured for Set %s of %s", own.Set, own.Whose(), q.Recover, q.Cluster)
 	}
 	if err != nil {
-		survey.Copies = append(survey.Copies, &copies.Copy{Name: dir, Err: err})
+		survey.Copies = append(survey.Copies, &recovery.Copy{Name: dir, Err: err})
 		return err
 	}
-	own.Name, own.Origin = dir, copies.OwnData
+	own.Name, own.Origin = dir, recovery.OwnData
 	survey.Copies = append(survey.Copies, own)
 	if status.AwaitsRestore(own.Meta.Closed) {
 		return errors.New("it was bootstrapped empty")
@@ -97,15 +97,15 @@ func hasStoreFiles(dir string) bool {
 }
 
 // merge writes each key's maximum to mergedFile.
-func (r *recovery) merge(ctx context.Context, out io.Writer, settings *state.Meta, all []*copies.Copy) (
-	merged *copies.Merged, err error,
+func (r *recovering) merge(ctx context.Context, out io.Writer, settings *state.Meta, all []*recovery.Copy) (
+	merged *recovery.Merged, err error,
 ) {
 	if err := backup.File(filepath.Join(r.Store.Data, mergedFile), func(w io.Writer) error {
 		// A rebuild skips the header line.
 		if _, err := fmt.Fprintln(w, "merged copies"); err != nil {
 			return err
 		}
-		merged, err = copies.MergeWith(ctx, w, settings, all, r.counters.Tables()...)
+		merged, err = recovery.MergeWith(ctx, w, settings, all, r.counters.Tables()...)
 		return err
 	}); err != nil {
 		return nil, fmt.Errorf("merge the copies: %w: nothing was changed", err)
@@ -123,8 +123,8 @@ func (r *recovery) merge(ctx context.Context, out io.Writer, settings *state.Met
 // That is the time of the most current copy, or of an earlier one whose history it does not continue.
 // The sources of keys that the Set has received count too, even if they have no counter yet.
 // The time is zero if the Set has no copy with a date.
-func dataAge(all, sources []*copies.Copy, merged *copies.Merged) (since time.Time, peak uint64) {
-	current := slices.IndexFunc(all, func(c *copies.Copy) bool {
+func dataAge(all, sources []*recovery.Copy, merged *recovery.Merged) (since time.Time, peak uint64) {
+	current := slices.IndexFunc(all, func(c *recovery.Copy) bool {
 		ofOtherSet := c.ID() == all[0].ID() && c.Set != all[0].Set
 		// A copy says nothing about the growth of a space that it has dropped, and that now comes back.
 		lacksSpace := slices.ContainsFunc(terms.LiveNames(merged.Meta.Spaces()), c.HasDropped)

@@ -4,39 +4,39 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 func TestRecoveryCountsTheAgeOfTheBackupsOfReceivedKeys(t *testing.T) {
-	copyOf := func(set string, hour int) *copies.Copy {
-		c := &copies.Copy{}
+	copyOf := func(set string, hour int) *recovery.Copy {
+		c := &recovery.Copy{}
 		c.Set, c.Meta, c.Made = set, &state.Meta{}, time.Date(2026, 1, 1, hour, 0, 0, 0, time.UTC)
 		return c
 	}
 	own, newer, older := copyOf("s1", 5), copyOf("s2", 9), copyOf("s3", 1)
-	all, merged := []*copies.Copy{own, newer, older}, &copies.Merged{Meta: own.Meta, Shares: make([]copies.Share, 3)}
-	for source, want := range map[*copies.Copy]time.Time{newer: own.Made, older: older.Made} {
-		if since, _ := dataAge(all, []*copies.Copy{source}, merged); !since.Equal(want) {
+	all, merged := []*recovery.Copy{own, newer, older}, &recovery.Merged{Meta: own.Meta, Shares: make([]recovery.Share, 3)}
+	for source, want := range map[*recovery.Copy]time.Time{newer: own.Made, older: older.Made} {
+		if since, _ := dataAge(all, []*recovery.Copy{source}, merged); !since.Equal(want) {
 			t.Errorf("with keys from %s, the data is as of %v, want %v", source.Set, since, want)
 		}
 	}
 	own.Meta.Closed = "stale"
-	if since, _ := dataAge(all, []*copies.Copy{newer}, merged); !since.IsZero() {
+	if since, _ := dataAge(all, []*recovery.Copy{newer}, merged); !since.IsZero() {
 		t.Errorf("another Set's backup has dated this Set's keys to %v", since)
 	}
 }
 
 func TestCopyWithADropDoesNotDateASpaceThatComesBack(t *testing.T) {
-	base, later := &copies.Copy{}, &copies.Copy{}
+	base, later := &recovery.Copy{}, &recovery.Copy{}
 	base.Meta, later.Meta = &state.Meta{Closed: "stale"}, &state.Meta{}
 	later.Made = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	base.Meta.Published.Spaces = []terms.Space{{ID: 1, Name: "trial"}}
 	for dropped, want := range map[bool]time.Time{false: later.Made, true: {}} {
 		later.Meta.Published.Spaces = []terms.Space{{ID: 1, Name: "trial", Dropped: dropped}}
-		merged := &copies.Merged{Meta: base.Meta, Shares: make([]copies.Share, 2)}
-		if since, _ := dataAge([]*copies.Copy{base, later}, nil, merged); !since.Equal(want) {
+		merged := &recovery.Merged{Meta: base.Meta, Shares: make([]recovery.Share, 2)}
+		if since, _ := dataAge([]*recovery.Copy{base, later}, nil, merged); !since.Equal(want) {
 			t.Errorf("dropped %t: the data is as of %v, want %v", dropped, since, want)
 		}
 	}

@@ -18,7 +18,6 @@ import (
 	"github.com/spf13/cobra"
 	"pgregory.net/rapid"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
@@ -29,6 +28,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
@@ -203,8 +203,8 @@ func (m *machine) canRun() bool {
 }
 
 // recover runs the command, and returns what it has printed.
-func (m *machine) recover(margin restores.MarginFlag, given, exclude []string) (string, error) {
-	r := &recovery{Combined: &config.Combined{}, backups: given, exclude: exclude, margin: margin, yes: true, noStart: true, allowLoginsOff: m.allowLoginsOff}
+func (m *machine) recover(margin recovery.MarginFlag, given, exclude []string) (string, error) {
+	r := &recovering{Combined: &config.Combined{}, backups: given, exclude: exclude, margin: margin, yes: true, noStart: true, allowLoginsOff: m.allowLoginsOff}
 	r.Store.Cluster, r.Store.Set, r.Store.Node, r.Store.RaftAdvertise = cmp.Or(m.cluster, "c"), "s1", "n1", "127.0.0.1:1"
 	r.Store.Data, r.Store.BackupDir = m.data, m.backups
 	var out strings.Builder
@@ -224,7 +224,7 @@ func (m *machine) recover(margin restores.MarginFlag, given, exclude []string) (
 var advisedExclusion = regexp.MustCompile(`--exclude ([^\s,]+)`)
 
 // recoverAndCheck recovers, follows the advice of a refusal, and checks the rule of recovery.
-func (m *machine) recoverAndCheck(margin restores.MarginFlag, given []string) {
+func (m *machine) recoverAndCheck(margin recovery.MarginFlag, given []string) {
 	visible := maps.Clone(m.holds)
 	maps.DeleteFunc(visible, func(path string, _ counters) bool {
 		return strings.HasPrefix(path, m.elsewhere) && !slices.Contains(given, path)
@@ -285,7 +285,7 @@ func TestNoCounterEndsBelowAVisibleCopy(t *testing.T) {
 			m.advance(rapid.IntRange(0, len(counters{})-1).Draw(t, "uid"), by, rapid.SampledFrom([]terms.Seq{0, 10_000}).Draw(t, "reserved"))
 		})
 		backUp := running(func(t *rapid.T) { m.backUp(rapid.Bool().Draw(t, "scheduled")) })
-		margin := rapid.SampledFrom([]restores.MarginFlag{1, 1000, 2_000_000})
+		margin := rapid.SampledFrom([]recovery.MarginFlag{1, 1000, 2_000_000})
 		t.Repeat(map[string]func(*rapid.T){
 			"advance": advance,
 			"back up": backUp,

@@ -9,12 +9,11 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/backupstream"
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
-	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -37,7 +36,7 @@ type survivor struct {
 }
 
 // ask returns the metadata of every other Set that a copy knows of, or that such a Set knows of.
-func (s *survivors) ask(ctx context.Context, base *copies.Copy, all []*copies.Copy) (found []*state.Meta) {
+func (s *survivors) ask(ctx context.Context, base *recovery.Copy, all []*recovery.Copy) (found []*state.Meta) {
 	s.dialer.Token = func() string { return base.Meta.Users.Key }
 	s.leaders = map[string]string{}
 	var unasked []string
@@ -105,7 +104,7 @@ func (s *survivors) readMeta(ctx context.Context, addr string) (*survivor, error
 }
 
 // deliver tells the Sets of the commits that the lost directory still owed them.
-func (s *survivors) deliver(ctx context.Context, o *rebuild.Ownership) error {
+func (s *survivors) deliver(ctx context.Context, o *recovery.Ownership) error {
 	for set, commits := range o.Pending {
 		for _, c := range commits {
 			if err := s.command(ctx, o.Meta.Genesis.ClusterID, set, c); err != nil {
@@ -117,7 +116,7 @@ func (s *survivors) deliver(ctx context.Context, o *rebuild.Ownership) error {
 }
 
 // abortUnserved returns the chunks that no target has served to their sources, which then need not close.
-func (s *survivors) abortUnserved(ctx context.Context, o *rebuild.Ownership) error {
+func (s *survivors) abortUnserved(ctx context.Context, o *recovery.Ownership) error {
 	send := func(set string, c state.Command) error { return s.command(ctx, o.Meta.Genesis.ClusterID, set, c) }
 	for _, chunk := range o.Unserved {
 		if err := chunk.Abort(send); err != nil {

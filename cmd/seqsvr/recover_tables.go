@@ -10,7 +10,7 @@ import (
 
 // readTables reads the files of --counters, and returns their spaces. It relies on checkCluster to refuse data
 // with an unfinished incoming migration, whose keys would get neither their rows nor the margin.
-func (r *recovery) readTables(ctx context.Context, out io.Writer, settings *state.Meta) (exempt []terms.SpaceID, err error) {
+func (r *recovering) readTables(ctx context.Context, out io.Writer, settings *state.Meta) (exempt []terms.SpaceID, err error) {
 	if len(r.counters.Spaces()) == 0 {
 		return nil, nil
 	}

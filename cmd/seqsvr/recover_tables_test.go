@@ -13,13 +13,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
-	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -167,7 +166,7 @@ func TestRecoveryMissesAKeyThatHasOnlyAReservation(t *testing.T) {
 func TestRecoveryTakesTheSameFileAgainOnlyUntilItsKeysAreUsed(t *testing.T) {
 	m, backup := machineWithBackup(t)
 	m.useTable("0,62\n1,7\n")
-	time.Sleep(2 * copies.FileTimeTick)
+	time.Sleep(2 * recovery.FileTimeTick)
 	for range 2 {
 		_, err := m.recover(tableMargin, backup, nil)
 		m.must(err)
@@ -281,7 +280,7 @@ func TestOpenSetIsSparedAfterAnySeriesOfRecoveries(t *testing.T) {
 			if m.flags = nil; random.IntN(2) == 0 {
 				m.useTable(fmt.Sprintf("0,%d\n1,%d\n2,%d\n3,%d\n", stored[0], stored[1], stored[2], stored[3]))
 			}
-			out, err := m.recover(restores.MarginFlag(1+random.IntN(2)*10_000_000), nil, nil)
+			out, err := m.recover(recovery.MarginFlag(1+random.IntN(2)*10_000_000), nil, nil)
 			if err != nil {
 				t.Fatalf("seed %d: %v\n%s", seed, err, out)
 			}
@@ -338,18 +337,18 @@ func TestOpenSetIsSparedAfterItHasReleasedAReservation(t *testing.T) {
 // isSpared reports whether a restore of the backups with a small margin, while another Set is closed, would leave
 // this machine's Set as it is.
 func (m *machine) isSpared(backups []string) bool {
-	ctx, survey := context.Background(), &copies.Survey{Notes: io.Discard}
+	ctx, survey := context.Background(), &recovery.Survey{Notes: io.Discard}
 	defer survey.Close()
 	m.must(survey.AddNamed(ctx, backups))
-	live, err := copies.ReadNamed(ctx, m.backUp(false), io.Discard)
+	live, err := recovery.ReadNamed(ctx, m.backUp(false), io.Discard)
 	m.must(err)
-	open := copies.TargetSet{Name: "s1", Ranges: live.Ranges()}
-	plan, err := copies.Prepare(ctx, survey, copies.Request{
+	open := recovery.TargetSet{Name: "s1", Ranges: live.Ranges()}
+	plan, err := recovery.Prepare(ctx, survey, recovery.Request{
 		Cluster: "c", ClusterID: live.ID(), Spaces: live.Meta.Spaces(), Margin: 100,
-		Sets: []copies.TargetSet{open, {Name: "s2", Closed: true, Lost: true}},
+		Sets: []recovery.TargetSet{open, {Name: "s2", Closed: true, Lost: true}},
 	}, "")
 	m.must(err)
-	spared, err := plan.Spares(ctx, open, func() (*copies.Copy, error) { return live, nil })
+	spared, err := plan.Spares(ctx, open, func() (*recovery.Copy, error) { return live, nil })
 	m.must(err)
 	return spared
 }

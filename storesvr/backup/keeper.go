@@ -19,7 +19,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/backoff"
 	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -245,8 +244,8 @@ func (k *Keeper) noteFailure(err error) {
 // FilePrefix begins the name of every backup that a store's Keeper writes.
 func FilePrefix(set, node string) string { return set + "-" + node + "-" }
 
-func (k *Keeper) policy() retention.Policy {
-	return retention.Policy{Prefix: FilePrefix(k.cfg.Set, k.cfg.Node), Every: k.cfg.Every, Keep: k.cfg.Keep}
+func (k *Keeper) policy() Retention {
+	return Retention{Prefix: FilePrefix(k.cfg.Set, k.cfg.Node), Every: k.cfg.Every, Keep: k.cfg.Keep}
 }
 
 // files returns the names of this store's backups, oldest first.
@@ -292,8 +291,8 @@ func (k *Keeper) write(ctx context.Context) (err error) {
 func (k *Keeper) removeUnfinished() {
 	entries, _ := os.ReadDir(k.cfg.Dir)
 	for _, e := range entries {
-		stem, _, _ := strings.Cut(strings.TrimPrefix(e.Name(), "."), retention.Suffix)
-		name := stem + retention.Suffix
+		stem, _, _ := strings.Cut(strings.TrimPrefix(e.Name(), "."), Suffix)
+		name := stem + Suffix
 		if _, own := k.policy().Time(name); own && strings.HasPrefix(e.Name(), durable.TempPrefix(name)) {
 			_ = os.Remove(filepath.Join(k.cfg.Dir, e.Name())) // It only wastes space if it stays.
 		}

@@ -15,7 +15,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -73,7 +72,7 @@ func TestBackupSchedulerReplacesFilesDatedInTheFuture(t *testing.T) {
 	dir := t.TempDir()
 	testenv.Bubble(t, func(t *testing.T) {
 		put := func(prefix string, made time.Time) string {
-			path := filepath.Join(dir, prefix+made.Format(retention.TimeLayout)+retention.Suffix)
+			path := filepath.Join(dir, prefix+made.Format(TimeLayout)+Suffix)
 			if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Chtimes(path, made, made)); err != nil {
 				t.Fatal(err)
 			}
@@ -93,7 +92,7 @@ func TestBackupSchedulerReplacesFilesDatedInTheFuture(t *testing.T) {
 			t.Errorf("the newest is of %v ago", age)
 		}
 		files := k.files()
-		if len(files) != 2 || !strings.Contains(files[1], made.UTC().Format(retention.TimeLayout)) {
+		if len(files) != 2 || !strings.Contains(files[1], made.UTC().Format(TimeLayout)) {
 			t.Errorf("kept %q, want the newest two", files)
 		}
 		if _, err := os.Stat(others); err != nil {

@@ -9,7 +9,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
@@ -26,7 +25,7 @@ func TestLocalRetentionSparesOtherClustersAndNewerData(t *testing.T) {
 			own, earlier := backuptest.New("prod", "own"), backuptest.New("prod", c.id)
 			own.Recovery.Ancestors = map[string]int64{"ancestor": time.Now().UnixMilli()}
 			earlier.Applied += c.ahead
-			path := filepath.Join(dir, retention.Policy{Prefix: "s1-n1-"}.Name(made))
+			path := filepath.Join(dir, backup.Retention{Prefix: "s1-n1-"}.Name(made))
 			testenv.Must(t, os.WriteFile(path, earlier.Backup(made), 0o600))
 			ctx, stop := context.WithTimeout(t.Context(), 90*time.Second)
 			defer stop()

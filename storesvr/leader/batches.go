@@ -8,7 +8,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/storesvr/internal/combiner"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
@@ -63,7 +62,7 @@ func (l *Store) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRe
 		refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d batches are under way, which is the limit", executesMax))
 		return
 	}
-	l.combiner.Add(combiner.Batch{Data: data, Ops: weightOf(&b), Callers: min(int(q.Waiting), len(b.Ops)), Done: func(rep state.Reply, err error) {
+	l.combiner.Add(waitingBatch{Data: data, Ops: weightOf(&b), Callers: min(int(q.Waiting), len(b.Ops)), Done: func(rep state.Reply, err error) {
 		<-l.executes
 		r := l.RefusalOf(err)
 		switch {
@@ -98,7 +97,7 @@ func (l *Leader) executed(rep state.Reply) *seqpb.ExecuteReply {
 
 // commitRound commits batches as one log entry, and returns their replies once it is applied. Any
 // reply that cannot be matched to its batch makes the outcome of all unknown.
-func (l *Leader) commitRound(batches []combiner.Batch, proposed func()) ([]state.Reply, error) {
+func (l *Leader) commitRound(batches []waitingBatch, proposed func()) ([]state.Reply, error) {
 	round, err := l.newRound()
 	if err != nil {
 		return nil, err

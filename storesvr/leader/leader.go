@@ -18,7 +18,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/storesvr/internal/combiner"
 	"github.com/seqsvr/seqsvr/storesvr/placement"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -96,7 +95,7 @@ type Leader struct {
 	streams  *notify.InFlight
 	streamsN chan struct{}
 	executes chan struct{}
-	combiner *combiner.Combiner
+	combiner *combiner
 	throttle bulk.Throttle
 }
 
@@ -117,7 +116,7 @@ func New(ctx context.Context, cfg Config, g *raftnode.Group) *Leader {
 		cfg: cfg, ctx: ctx, log: cfg.Logger, group: g, changed: cfg.Changed, streams: notify.NewInFlight(),
 		streamsN: make(chan struct{}, streamsMax), executes: make(chan struct{}, executesMax),
 	}
-	l.combiner = combiner.New(l.commitRound, executesMax, batchOpsMax, g.MayOverlap)
+	l.combiner = newCombiner(l.commitRound, executesMax, batchOpsMax, g.MayOverlap)
 	return l
 }
 

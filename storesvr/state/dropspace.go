@@ -16,7 +16,7 @@ import (
 //
 // From then on Meta.Owns is false for the space's keys, and the leader sweeps their records. A state in
 // which the flag is set may lack any of those records, so it says nothing about the numbers that the space
-// has issued. Package cmd/internal/copies has the consequences for restores.
+// has issued. Package storesvr/recovery has the consequences for restores.
 
 // DropSpace drops a space, unless it is dropped already. Only the directory Set accepts the command.
 type DropSpace struct{ Space string }

@@ -10,16 +10,15 @@ import (
 	"strings"
 	"time"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/internal/counterfile"
-	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
 // Check prints the tallies of the tables, and refuses the likely slips. The other spaces get the given margin,
 // to which the restore adds the carried margins of earlier restores. The restored Sets may have issued numbers after
 // each of the restores in served.
-func (f *Files) Check(out io.Writer, margin, carried terms.Seq, served []restores.Entry) error {
+func (f *Files) Check(out io.Writer, margin, carried terms.Seq, served []recovery.JournalEntry) error {
 	var doubtful uint64
 	var tooOld, tooHigh error
 	for _, file := range f.files {
@@ -64,7 +63,7 @@ func (f *file) printPlan(out io.Writer) {
 }
 
 // checkDate refuses a file that was written before the space last issued numbers, as far as the dates tell.
-func (f *file) checkDate(served []restores.Entry) error {
+func (f *file) checkDate(served []recovery.JournalEntry) error {
 	t := &f.table
 	if t.Witnessed {
 		return nil
@@ -74,7 +73,7 @@ func (f *file) checkDate(served []restores.Entry) error {
 		if slices.Contains(e.Exports, t.Exported.UnixNano()) {
 			return fmt.Errorf("%s has served the restore of %s", f.path, date(at))
 		}
-		if at.Sub(t.Exported) > copies.FileTimeTick {
+		if at.Sub(t.Exported) > recovery.FileTimeTick {
 			return fmt.Errorf("%s is older than the restore of %s", f.path, date(at))
 		}
 	}
@@ -112,7 +111,7 @@ func (f *Files) refusal(doubtful uint64) error {
 }
 
 // describe lists keys with their numbers in the file and in the backup.
-func (f *file) describe(examples []copies.Example, listed bool) string {
+func (f *file) describe(examples []recovery.Example, listed bool) string {
 	var names map[terms.Key]string
 	if listed && f.table.Space.Kind == terms.KindName {
 		names = f.namesOf(examples)
@@ -138,7 +137,7 @@ func (f *file) describe(examples []copies.Example, listed bool) string {
 
 // namesOf reads the file again for the names of a few keys, because the sorted rows have only hashes. If that
 // fails, the result lacks some names.
-func (f *file) namesOf(examples []copies.Example) map[terms.Key]string {
+func (f *file) namesOf(examples []recovery.Example) map[terms.Key]string {
 	names, missing := map[terms.Key]string{}, map[terms.Key]bool{}
 	for _, e := range examples {
 		missing[e.Key] = true

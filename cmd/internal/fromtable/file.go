@@ -10,11 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/internal/counterfile"
 	"github.com/seqsvr/seqsvr/cmd/internal/spool"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
 // file is one value of --counters.
@@ -25,7 +25,7 @@ type file struct {
 	size    int64
 	options counterfile.Options
 	sorted  spool.Spool
-	table   copies.Table
+	table   recovery.Table
 }
 
 // openFile refuses a file whose end cannot be trusted. The end of a pipe may be that of a failed export.

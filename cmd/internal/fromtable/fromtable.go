@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/internal/counterfile"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -149,7 +149,7 @@ func CheckSpace(space terms.Space, settings *state.Meta) error {
 }
 
 // Tables returns the contents of the files, once they are read.
-func (f *Files) Tables() (tables []*copies.Table) {
+func (f *Files) Tables() (tables []*recovery.Table) {
 	for _, file := range f.files {
 		tables = append(tables, &file.table)
 	}
@@ -166,7 +166,7 @@ func (f *Files) Exception() string {
 
 func unchanged(err error) error { return fmt.Errorf("%w: nothing was changed", err) }
 
-// Exports returns the value of restores.Entry.Exports.
+// Exports returns the value of recovery.JournalEntry.Exports.
 func (f *Files) Exports() (times []int64) {
 	for _, file := range f.files {
 		times = append(times, file.table.Exported.UnixNano())

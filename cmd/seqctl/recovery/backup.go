@@ -14,16 +14,16 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/backupstream"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
 	"github.com/seqsvr/seqsvr/internal/brief"
-	"github.com/seqsvr/seqsvr/internal/bucket"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/backup/bucket"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
 type backupJSON struct {
@@ -127,7 +127,7 @@ func backupSet(ctx context.Context, a *app.App, s *answers.Set, path string) err
 	return deliver(ctx, a, path, func(w io.Writer) error { return fetchBackup(ctx, a, s, &seqpb.BackupRequest{}, w) })
 }
 
-func describe(c *copies.Copy) backupJSON {
+func describe(c *recovery.Copy) backupJSON {
 	return backupJSON{
 		File: c.Name, Set: c.Set, Keys: c.Keys, Checksum: c.Checksum, Bytes: c.Bytes, Made: c.Made.Format(time.RFC3339), PeakRate: c.PeakRate(),
 		Cluster: c.Meta.Genesis.Cluster, ClusterID: c.ID(),

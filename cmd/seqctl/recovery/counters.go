@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
 	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -50,7 +50,7 @@ func (r *restoring) advanceAll(ctx context.Context) error {
 	return err
 }
 
-func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Advancer, file *copies.Copy) error {
+func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Advancer, file *recovery.Copy) error {
 	fence := file.Meta.CutoverFence()
 	f, err := file.Open(ctx)
 	if err != nil {
@@ -88,7 +88,7 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Advancer, f
 
 // The locate function maps a counter in the backup to a key and a Set in this cluster.
 func locate(table *client.Table, c backup.Counter) (t client.Target, set string, err error) {
-	key, err := copies.Locate(table.Spaces, c)
+	key, err := recovery.Locate(table.Spaces, c)
 	if err != nil {
 		return t, "", err
 	}

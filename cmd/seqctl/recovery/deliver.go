@@ -12,14 +12,14 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
 // deliver sends a backup to its destination, verifies it, and prints its summary.
 func deliver(ctx context.Context, a *app.App, path string, content func(io.Writer) error) (err error) {
-	var c *copies.Copy
+	var c *recovery.Copy
 	var summary io.Writer = &a.Out
 	streams := isStream(path)
 	if streams {
@@ -49,7 +49,7 @@ func isStream(path string) bool {
 }
 
 // writeFile replaces an existing file only by a verified backup that continues it.
-func writeFile(ctx context.Context, a *app.App, name string, content func(io.Writer) error) (c *copies.Copy, err error) {
+func writeFile(ctx context.Context, a *app.App, name string, content func(io.Writer) error) (c *recovery.Copy, err error) {
 	path := name
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
@@ -66,7 +66,7 @@ func writeFile(ctx context.Context, a *app.App, name string, content func(io.Wri
 			return err
 		}
 		// w is the temporary file, which takes the place of path once this function has succeeded.
-		if c, err = copies.ReadNamed(ctx, w.(*os.File).Name(), a.Err); err != nil {
+		if c, err = recovery.ReadNamed(ctx, w.(*os.File).Name(), a.Err); err != nil {
 			return err
 		}
 		if absent == nil {
@@ -81,7 +81,7 @@ func writeFile(ctx context.Context, a *app.App, name string, content func(io.Wri
 }
 
 // writeStream verifies the backup on its way, because it cannot be read back.
-func writeStream(a *app.App, path string, content func(io.Writer) error) (c *copies.Copy, err error) {
+func writeStream(a *app.App, path string, content func(io.Writer) error) (c *recovery.Copy, err error) {
 	var to io.Writer = &a.Out
 	finish := a.Out.Sync
 	if !isStandardOutput(path) {
@@ -100,5 +100,5 @@ func writeStream(a *app.App, path string, content func(io.Writer) error) (c *cop
 	summary, err := backup.Read(counted, nil)
 	r.CloseWithError(err)
 	writing.Wait()
-	return &copies.Copy{Name: path, Summary: summary, Bytes: math.MaxInt64 - counted.N}, errors.Join(err, finish())
+	return &recovery.Copy{Name: path, Summary: summary, Bytes: math.MaxInt64 - counted.N}, errors.Join(err, finish())
 }

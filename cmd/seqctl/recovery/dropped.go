@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -17,12 +16,13 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
-// This file carries the drops of a backup over to the cluster. Package copies decides which.
+// This file carries the drops of a backup over to the cluster. Package storesvr/recovery decides which.
 
 // describeUse tells the plan which spaces the cluster has dropped, and how to find out whether it uses the others.
-func (r *restoring) describeUse(ctx context.Context, q *copies.Request, table *client.Table) {
+func (r *restoring) describeUse(ctx context.Context, q *recovery.Request, table *client.Table) {
 	// The AllocSvrs keep their routes when the stores are rolled back, so only the stores know what is dropped.
 	q.Spaces = slices.Clone(table.Spaces)
 	lostADrop := false

@@ -3,12 +3,12 @@ package recovery
 import (
 	"time"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
-func reopenRequest(m restores.Assumption, times ...int64) *seqpb.ReopenSetRequest {
+func reopenRequest(m recovery.RateAssumption, times ...int64) *seqpb.ReopenSetRequest {
 	return &seqpb.ReopenSetRequest{Margin: uint64(m.Margin), Estimated: m.Basis != "", Details: &seqpb.RestoreDetails{RestoresMs: times}}
 }
 

@@ -9,12 +9,12 @@ import (
 	"strings"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/brief"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
 // closedForRestore is the reason that --close gives. Such a Set has lost nothing.
@@ -24,22 +24,22 @@ const closedForRestore = "a backup is being restored"
 func hasLostData(s *answers.Set) bool { return s.Closed != "" && s.Closed != closedForRestore }
 
 // makePlan decides what to load, and verifies it. It runs before any counter is advanced.
-func (r *restoring) makePlan(ctx context.Context, survey *copies.Survey, table *client.Table) (err error) {
-	q := copies.Request{Cluster: table.Cluster, Spaces: table.Spaces, Margin: terms.Seq(r.margin), Exclude: r.exclude}
+func (r *restoring) makePlan(ctx context.Context, survey *recovery.Survey, table *client.Table) (err error) {
+	q := recovery.Request{Cluster: table.Cluster, Spaces: table.Spaces, Margin: terms.Seq(r.margin), Exclude: r.exclude}
 	q.PeakRate, q.Clock = peakRate(r.sets), latestClock(r.sets)
 	if !r.replacement {
 		q.ClusterID = table.ClusterID
 	}
 	for i := range r.sets {
 		s := &r.sets[i]
-		q.Sets = append(q.Sets, copies.TargetSet{
-			Name: s.Name, Ranges: copies.RangesOf(table.Map.Owned(s.Name), table.Spaces),
+		q.Sets = append(q.Sets, recovery.TargetSet{
+			Name: s.Name, Ranges: recovery.RangesOf(table.Map.Owned(s.Name), table.Spaces),
 			Closed: r.close || s.Closed != "", Lost: hasLostData(s),
 		})
 	}
 	r.describeUse(ctx, &q, table)
 	survey.WarnOfUnmatched(table.Map.Sets...)
-	if r.plan, err = copies.Prepare(ctx, survey, q, os.TempDir()); err != nil {
+	if r.plan, err = recovery.Prepare(ctx, survey, q, os.TempDir()); err != nil {
 		return err
 	}
 	r.plan.Print(r.Err)
@@ -64,10 +64,10 @@ func (r *restoring) makePlan(ctx context.Context, survey *copies.Survey, table *
 	// The age of a backup that concerns only spared Sets must not enlarge the margin.
 	sparesSome := len(spared) > 0
 	for _, c := range r.plan.Load {
-		feeds := func(s copies.TargetSet) bool { return !r.spared[s.Name] && s.Ranges.Overlaps(c.Ranges()) }
+		feeds := func(s recovery.TargetSet) bool { return !r.spared[s.Name] && s.Ranges.Overlaps(c.Ranges()) }
 		fills := func(s terms.Space) bool { return len(c.Ranges()[s.Name]) > 0 }
 		fillsAddedSpace := slices.ContainsFunc(r.plan.Spaces[len(table.Spaces):], fills)
-		if !sparesSome || c.Origin == copies.Named || fillsAddedSpace || slices.ContainsFunc(q.Sets, feeds) {
+		if !sparesSome || c.Origin == recovery.Named || fillsAddedSpace || slices.ContainsFunc(q.Sets, feeds) {
 			r.add(c)
 		}
 	}
@@ -78,10 +78,10 @@ func (r *restoring) makePlan(ctx context.Context, survey *copies.Survey, table *
 }
 
 // listChanges records and names every Set that the restore changes, however many there are.
-func (r *restoring) listChanges(targets []copies.TargetSet) {
+func (r *restoring) listChanges(targets []recovery.TargetSet) {
 	var closed, open []string
 	for _, s := range targets {
-		loads := func(c *copies.Copy) bool { return s.Ranges.Overlaps(c.Ranges()) }
+		loads := func(c *recovery.Copy) bool { return s.Ranges.Overlaps(c.Ranges()) }
 		if s.Closed {
 			closed = append(closed, s.Name)
 		} else if !r.spared[s.Name] && slices.ContainsFunc(r.plan.Load, loads) {
@@ -110,10 +110,10 @@ func (r *restoring) checkOpenSets() error {
 }
 
 // spares asks the plan whether a Set stays as it is. The restore of one Set then causes no gaps in the others.
-func (r *restoring) spares(ctx context.Context, s *answers.Set, target copies.TargetSet) (bool, error) {
+func (r *restoring) spares(ctx context.Context, s *answers.Set, target recovery.TargetSet) (bool, error) {
 	var path string
 	defer func() { _ = os.Remove(path) }()
-	return r.plan.Spares(ctx, target, func() (*copies.Copy, error) {
+	return r.plan.Spares(ctx, target, func() (*recovery.Copy, error) {
 		f, err := os.CreateTemp("", "seqctl-restore-")
 		if err != nil {
 			return nil, fmt.Errorf("%w: set TMPDIR to a writable directory", err)
@@ -122,6 +122,6 @@ func (r *restoring) spares(ctx context.Context, s *answers.Set, target copies.Ta
 		if err := errors.Join(fetchBackup(ctx, r.App, s, &seqpb.BackupRequest{Transient: true}, f), f.Close()); err != nil {
 			return nil, err
 		}
-		return copies.ReadNamed(ctx, path, r.Err)
+		return recovery.ReadNamed(ctx, path, r.Err)
 	})
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
-	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
@@ -19,6 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
 
@@ -30,7 +30,7 @@ type reopenJSON struct {
 }
 
 func ReopenCommand(a *app.App) *cobra.Command {
-	var margin restores.MarginFlag
+	var margin recovery.MarginFlag
 	var age time.Duration
 	var yes, isNew bool
 	c := &cobra.Command{
@@ -124,10 +124,10 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 	if len(empty) > 0 {
 		fmt.Fprintln(a.Err, brief.Join(empty, "\n"))
 	}
-	assumed := restores.Assumption{Margin: margin}
+	assumed := recovery.RateAssumption{Margin: margin}
 	hasData := func(s answers.Set) bool { return !status.AwaitsRestore(s.Closed) }
 	if slices.ContainsFunc(list, hasData) { // A Set that was bootstrapped empty has no default margin.
-		assumed = restores.Estimate(peakRate(list), age).Override(restores.MarginFlag(margin))
+		assumed = recovery.MarginEstimate(peakRate(list), age).Override(recovery.MarginFlag(margin))
 	}
 	assumed.Announce(a.Err, "the stores' data was current")
 	fmt.Fprintln(a.Err, "assuming no restore or reopen since then; otherwise numbers and IDs can repeat: "+

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
 func (r *restoring) reopens() bool {
@@ -19,7 +19,7 @@ func (r *restoring) reopens() bool {
 // carryEarlier increases the safety margin if the same backup was restored before. Each earlier
 // restore advanced the counters, so this one must add those margins too or numbers would repeat.
 func (r *restoring) carryEarlier(paths []string) (err error) {
-	if r.journal, err = restores.ReadJournal(paths); err != nil {
+	if r.journal, err = recovery.ReadJournal(paths); err != nil {
 		return err
 	}
 	var summaries []backup.Summary
@@ -59,7 +59,7 @@ func (r *restoring) closedBootstrapIDs() (ids []string) {
 
 // record adds this restore to the journal. It is pending until its Sets are open.
 func (r *restoring) record(at time.Time, pending []string) error {
-	r.journal.Put(restores.Entry{
+	r.journal.Put(recovery.JournalEntry{
 		TimeMS: at.UnixMilli(), Cluster: r.settings().Genesis.Cluster, TargetID: r.clusterID,
 		Margin: r.Margin - r.carried, Reopened: r.reopens(), Sets: r.changed, Exports: r.counters.Exports(), Pending: pending,
 	})

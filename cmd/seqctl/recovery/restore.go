@@ -12,9 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/internal/fromtable"
-	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/redisport"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
@@ -26,6 +24,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
 type restoreJSON struct {
@@ -43,17 +42,17 @@ type restoreJSON struct {
 	// Dropped lists the spaces that are dropped after the restore.
 	Dropped []string `json:"dropped,omitempty"`
 	// Counters compares each file of --counters with the backups, by the name of its space.
-	Counters map[string]copies.Tally `json:"counters,omitempty"`
+	Counters map[string]recovery.Tally `json:"counters,omitempty"`
 }
 
 type restoring struct {
 	*app.App
-	margin                            restores.MarginFlag
+	margin                            recovery.MarginFlag
 	yes, close, merge, allowLoginsOff bool
 	sets                              []answers.Set
 	closed                            map[string]bool
-	exclude                           copies.Exclusions
-	plan                              *copies.Plan
+	exclude                           recovery.Exclusions
+	plan                              *recovery.Plan
 	// spared has the open Sets whose counters the restore leaves alone.
 	spared map[string]bool
 	// changed names the Sets that the restore changes, and changedOpen those of them that keep serving meanwhile.
@@ -61,21 +60,21 @@ type restoring struct {
 	// toDrop has the cluster's live spaces that the plan drops.
 	toDrop []terms.Space
 	// files are the plan's backups, without those that concern only spared Sets.
-	files []*copies.Copy
+	files []*recovery.Copy
 	// made is the time of the oldest backup file. untouched is the initial counter value for keys
 	// that are not in the backup.
 	made      time.Time
 	untouched terms.Seq
-	assumed   restores.Assumption
+	assumed   recovery.RateAssumption
 	// replacement is true if the cluster was created empty and is waiting for a restore.
 	replacement bool
 	// sameCluster is true if the backup was taken from this cluster.
 	sameCluster bool
 	clusterID   string
-	journal     restores.Journal
+	journal     recovery.Journal
 	// earlier lists previous restores that are newer than the backup files. carried is the sum of
 	// their safety margins, which this restore must add as well.
-	earlier []restores.Entry
+	earlier []recovery.JournalEntry
 	carried int64
 	// counters has the files of --counters, of which tableRows rows are above the backups. exempt has the IDs
 	// of their spaces in the cluster, once their counters are advanced.
@@ -150,7 +149,7 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	if err := r.counters.Open(); err != nil {
 		return err
 	}
-	survey := &copies.Survey{Exclude: r.exclude, Notes: r.Err}
+	survey := &recovery.Survey{Exclude: r.exclude, Notes: r.Err}
 	defer survey.Close()
 	if err := survey.AddNamed(ctx, paths); err != nil {
 		return err
@@ -253,7 +252,7 @@ func (r *restoring) incomplete(ctx context.Context, err error) error {
 	return fmt.Errorf("the restore is incomplete: %w: %s; run it again to continue", app.OneLine(err), state)
 }
 
-func (r *restoring) add(c *copies.Copy) {
+func (r *restoring) add(c *recovery.Copy) {
 	r.files, r.Keys = append(r.files, c), r.Keys+c.Keys
 	r.Checksum = strings.TrimPrefix(r.Checksum+","+c.Checksum, ",")
 	r.untouched = max(r.untouched, c.Untouched)
@@ -276,7 +275,7 @@ func (r *restoring) load(ctx context.Context, spaces []terms.Space) error {
 }
 
 func (r *restoring) setMargin() error {
-	age, err := restores.AgeOf(r.made, latestClock(r.sets))
+	age, err := recovery.AgeOf(r.made, latestClock(r.sets))
 	if err != nil && r.margin == 0 {
 		return err
 	}
@@ -284,7 +283,7 @@ func (r *restoring) setMargin() error {
 	for i := range r.files {
 		peak = max(peak, r.files[i].PeakRate())
 	}
-	r.assumed = restores.Estimate(peak, age).Override(r.margin)
+	r.assumed = recovery.MarginEstimate(peak, age).Override(r.margin)
 	r.Margin = r.assumed.Margin + int64(r.untouched)
 	return nil
 }

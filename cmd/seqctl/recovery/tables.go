@@ -7,12 +7,12 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/internal/fromtable"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
 // This file has what a restore does for the spaces of --counters.
@@ -69,7 +69,7 @@ func (r *restoring) compareTables(ctx context.Context, routes *client.Table) err
 			return fmt.Errorf("compare space %s with the backups: %w: nothing was changed", t.Space.Name, err)
 		}
 		if r.Counters == nil {
-			r.Counters = map[string]copies.Tally{}
+			r.Counters = map[string]recovery.Tally{}
 		}
 		r.Counters[t.Space.Name] = t.Tally
 		r.tableRows += t.Tally.New + t.Tally.Ahead
@@ -79,12 +79,12 @@ func (r *restoring) compareTables(ctx context.Context, routes *client.Table) err
 }
 
 // isRestored returns a function that reports whether the restore changes a key of a table.
-func (r *restoring) isRestored(routes *client.Table, t *copies.Table) func(terms.Key) bool {
+func (r *restoring) isRestored(routes *client.Table, t *recovery.Table) func(terms.Key) bool {
 	if _, exists := routes.Space(t.Space.Name); !exists || slices.Contains(r.Spaces, t.Space.Name) {
 		return func(terms.Key) bool { return true } // The restore adds the space.
 	}
 	return func(key terms.Key) bool {
-		own, err := copies.Locate(routes.Spaces, backup.Counter{Space: t.Space, Key: key})
+		own, err := recovery.Locate(routes.Spaces, backup.Counter{Space: t.Space, Key: key})
 		if err != nil {
 			return true // Advancing the key reports the error.
 		}

@@ -10,20 +10,19 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
-	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/brief"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
 type verifying struct {
 	*app.App
-	margin  restores.MarginFlag
-	exclude copies.Exclusions
+	margin  recovery.MarginFlag
+	exclude recovery.Exclusions
 }
 
 func VerifyCommand(a *app.App) *cobra.Command {
@@ -59,23 +58,23 @@ func (v *verifying) run(ctx context.Context, name string) error {
 		}
 		return err
 	}
-	if copies.IsPipe(name) {
+	if recovery.IsPipe(name) {
 		return v.file(ctx, name)
 	}
-	survey := &copies.Survey{Exclude: v.exclude, Notes: v.Err}
+	survey := &recovery.Survey{Exclude: v.exclude, Notes: v.Err}
 	defer survey.Close()
 	if err := survey.AddNamed(ctx, []string{name}); err != nil {
 		return err
 	}
 	survey.WarnOfUnmatched()
-	q := copies.Request{Margin: terms.Seq(v.margin), Exclude: v.exclude}
-	if copies.IsFolder(name) {
+	q := recovery.Request{Margin: terms.Seq(v.margin), Exclude: v.exclude}
+	if recovery.IsFolder(name) {
 		return v.eachCluster(ctx, survey, q)
 	}
 	if err := v.file(ctx, name); err != nil {
 		return err
 	}
-	if plan, err := copies.Decide(survey.Copies, q); err != nil {
+	if plan, err := recovery.Decide(survey.Copies, q); err != nil {
 		fmt.Fprintf(v.Err, "warning: a restore into a new cluster would refuse: %v\n", err)
 	} else {
 		plan.Print(v.Err)
@@ -84,7 +83,7 @@ func (v *verifying) run(ctx context.Context, name string) error {
 }
 
 func (v *verifying) file(ctx context.Context, name string) error {
-	c, err := copies.ReadNamed(ctx, name, v.Err)
+	c, err := recovery.ReadNamed(ctx, name, v.Err)
 	if err == nil && v.margin == 0 {
 		err = c.CheckWasOpen()
 	}
@@ -96,8 +95,8 @@ func (v *verifying) file(ctx context.Context, name string) error {
 }
 
 // folder takes the steps of a restore, up to its confirmation, for a cluster that has nothing yet.
-func (v *verifying) folder(ctx context.Context, survey *copies.Survey, q copies.Request) error {
-	plan, err := copies.Prepare(ctx, survey, q, os.TempDir())
+func (v *verifying) folder(ctx context.Context, survey *recovery.Survey, q recovery.Request) error {
+	plan, err := recovery.Prepare(ctx, survey, q, os.TempDir())
 	if err != nil {
 		return err
 	}
@@ -111,7 +110,7 @@ func (v *verifying) folder(ctx context.Context, survey *copies.Survey, q copies.
 	}
 	verified := slices.Clone(plan.Load)
 	if !v.JSON() {
-		slices.SortStableFunc(verified, func(x, y *copies.Copy) int { return brief.CompareNames(x.Set, y.Set) })
+		slices.SortStableFunc(verified, func(x, y *recovery.Copy) int { return brief.CompareNames(x.Set, y.Set) })
 	}
 	for _, c := range verified {
 		v.report(describe(c))

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
 // eachCluster verifies a folder once for each cluster name in it, because a restore takes the backups that have
 // the name of its target. It fails if any of those restores would.
-func (v *verifying) eachCluster(ctx context.Context, survey *copies.Survey, q copies.Request) error {
+func (v *verifying) eachCluster(ctx context.Context, survey *recovery.Survey, q recovery.Request) error {
 	q.FirstSetMayRun = true
 	names := survey.ClusterNames()
 	if len(names) <= 1 {

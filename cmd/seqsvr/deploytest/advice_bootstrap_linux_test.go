@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/bucket/buckettest"
+	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/bucket/buckettest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
 )
 
 // loopbackCluster is three nodes that upload their backups. Each has a directory for all its disks.

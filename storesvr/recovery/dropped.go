@@ -1,0 +1,228 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/sets"
+)
+
+// A copy in which a space is dropped lacks its counters, so it shows nothing of the numbers that the space has
+// issued. A plan therefore does one of two things with such a space:
+//
+//   - It keeps the space dropped. No copy need cover its keys, and its counters are not loaded.
+//   - It brings the space back from the copies that predate the drop. Those must cover its keys, and their
+//     age sets the margin. A copy with the drop never stands in for them (see Copy.Ranges).
+//
+// The copy that supplies the settings decides. Not every copy with the drop may do so: a recovery from older
+// data can have brought the space back since, and it may be in use again.
+//
+// That copy can still be the wrong one. It may stem from a rehearsal, which has the cluster's ID, or from a history
+// that the operator has abandoned. A plan therefore refuses to drop a space that shows signs of life after the drop.
+// It cannot simply keep that space, because the copies with the drop may hide numbers that the space has issued.
+
+// Drops reports whether the named space is dropped once the plan is carried out.
+func (p *Plan) Drops(space string) bool { return p.dropped[space] }
+
+// Dropped returns the names of all such spaces, in alphabetical order.
+func (p *Plan) Dropped() []string { return slices.Sorted(maps.Keys(p.dropped)) }
+
+// HasDropped reports whether a space is dropped in the copy.
+func (c *Copy) HasDropped(space string) bool {
+	saved, _ := spaceNamed(c.Meta.Spaces(), space)
+	return saved.Dropped
+}
+
+// hasLive reports whether the copy has a space, and that space is not dropped.
+func (c *Copy) hasLive(space string) bool {
+	saved, exists := spaceNamed(c.Meta.Spaces(), space)
+	return exists && !saved.Dropped
+}
+
+// decideDrops needs the base. It takes the readable copies of all Sets, and notes the fate of every space that any
+// of them has dropped. The plan's drops are complete even if it returns a refusal.
+func (p *Plan) decideDrops(readable []*Copy) error {
+	p.dropped = map[string]bool{}
+	owned := append([]*Copy{p.Base}, filter(readable, func(c *Copy) bool { return c != p.Base && p.Owns(c) })...)
+	if p.request.Recover != "" {
+		return p.decideDropsOfRecovery(owned)
+	}
+	return p.decideDropsOfRestore(owned)
+}
+
+func (p *Plan) decideDropsOfRecovery(owned []*Copy) (refusal error) {
+	for _, space := range p.Settings().Spaces() {
+		if !space.Dropped {
+			p.noteOverruledDrop(space.Name, p.Base, owned)
+			continue
+		}
+		p.keepDropped(space.Name, owned)
+		refusal = cmp.Or(refusal, p.checkNotRevived(space.Name, owned))
+	}
+	return refusal
+}
+
+func (p *Plan) decideDropsOfRestore(owned []*Copy) (refusal error) {
+	for _, name := range terms.DroppedNames(p.request.Spaces) {
+		p.keepDropped(name, owned)
+	}
+	// If the base is older than a space, the newest copy that has the space decides.
+	decided := maps.Clone(p.dropped)
+	for _, c := range owned {
+		for _, saved := range c.Meta.Spaces() {
+			switch {
+			case decided[saved.Name]:
+			case saved.Dropped:
+				refusal = cmp.Or(refusal, p.carryDrop(c, saved.Name, owned))
+			default:
+				p.noteOverruledDrop(saved.Name, c, owned)
+			}
+			decided[saved.Name] = true
+		}
+	}
+	return refusal
+}
+
+func withDrop(all []*Copy, space string) []*Copy {
+	return filter(all, func(c *Copy) bool { return c.HasDropped(space) })
+}
+
+// keepDropped takes a space that is dropped in the running target, or in the settings of a recovery.
+func (p *Plan) keepDropped(space string, owned []*Copy) {
+	p.dropped[space] = true
+	skipped := first(owned, func(c *Copy) bool { return c.hasLive(space) && p.required(c) })
+	switch {
+	case skipped != nil:
+		p.note("warning: this cluster has dropped space %s, so its counters in %s are skipped, and it stays dropped",
+			space, skipped.Name)
+	case p.Base.HasDropped(space):
+		p.note("space %s stays dropped, as in %s", space, p.Base.Name)
+	default:
+		p.note("space %s stays dropped, as in this cluster", space)
+	}
+}
+
+// noteOverruledDrop names a space that stays live, or comes back, although some copy has dropped it.
+func (p *Plan) noteOverruledDrop(space string, deciding *Copy, owned []*Copy) {
+	if drops := withDrop(owned, space); len(drops) > 0 {
+		p.note("warning: space %s is dropped in %s, but the plan follows %s, so the space will be live",
+			space, drops[0].Name, deciding.Name)
+	}
+}
+
+// carryDrop repeats a copy's drop in the target, unless the target uses the space in its own right.
+func (p *Plan) carryDrop(c *Copy, space string, owned []*Copy) error {
+	q := &p.request
+	_, live := spaceNamed(q.Spaces, space)
+	sameCluster := c.ID() == q.ClusterID
+	// Only a restore or a recovery brings a space back above its numbers. Without one since the drop, the target
+	// was rolled back, and its counters of the space are stale, or the copy is from a rehearsal.
+	stays := live && sameCluster && q.RestoredAt.After(c.AsOf())
+	var refusal error
+	if live && !stays && q.SetWithKeys != nil {
+		set, err := q.SetWithKeys(space)
+		switch {
+		case err != nil:
+			refusal = fmt.Errorf("space %s is dropped in %s, and this cluster's keys in it could not be read, "+
+				"so nothing was changed: %w", space, c.Name, err)
+		case set == "":
+		case !sameCluster && !q.TakesSettings:
+			stays = true
+		default:
+			refusal = fmt.Errorf("space %s is dropped in %s, but has keys in Set %s of this cluster: nothing was "+
+				"changed: if the drop is right, run seqctl space drop %[1]s first; to keep the space, %[4]s",
+				space, c.Name, set, adviseLeavingOut(withDrop(owned, space)))
+		}
+	}
+	switch {
+	case stays:
+		p.note("warning: space %s is dropped in %s, but this cluster has restored or used it, so it stays", space, c.Name)
+		return nil
+	case live:
+		p.note("dropping space %s and its counters in this cluster, because it is dropped in %s", space, c.Name)
+	default:
+		p.note("space %s stays dropped, as in %s", space, c.Name)
+	}
+	p.dropped[space] = true
+	return cmp.Or(refusal, p.checkNotRevived(space, owned))
+}
+
+// checkNotRevived refuses to drop a space that is live in a surviving Set or in a copy, later than in every copy with
+// the drop. It does not matter whether that copy has counters, because the space can have gained them since.
+func (p *Plan) checkNotRevived(space string, owned []*Copy) error {
+	drops := withDrop(owned, space)
+	if len(drops) == 0 {
+		return nil
+	}
+	refuse := func(where, advice string) error {
+		return fmt.Errorf("space %s is dropped in %s, but is live in %s: nothing was changed: %s",
+			space, drops[0].Name, where, advice)
+	}
+	keepIt := "to keep the space, " + adviseLeavingOut(drops)
+	for _, s := range p.survivors {
+		saved, exists := spaceNamed(s.Spaces(), space)
+		notBefore := func(drop *Copy) bool { return drop.Meta.Published.Map.Version >= s.Published.Map.Version }
+		if exists && !saved.Dropped && !slices.ContainsFunc(drops, notBefore) {
+			return refuse("the running Set "+s.Genesis.Set, keepIt)
+		}
+	}
+	// A Set other than the first cannot drop a space, so its recovery concerns only its own keys.
+	onlyOwnSet := p.request.Recover != "" && p.Base.Meta.Directory == nil
+	revived := filter(owned, func(c *Copy) bool {
+		// Any other Set may just not have heard of the drop yet.
+		knows := c.Meta.Directory != nil && c.hasLive(space) || len(c.Ranges()[space]) > 0
+		notBefore := func(drop *Copy) bool { return !p.isLater(c, drop) }
+		return knows && (!onlyOwnSet || c.Set == p.Base.Set) && !slices.ContainsFunc(drops, notBefore)
+	})
+	if len(revived) == 0 {
+		return nil
+	}
+	if newest := newestFirst(revived)[0]; newest.Made.After(newestFirst(drops)[0].Made) {
+		return refuse("the later "+newest.Name, keepIt+"; if the later copy is from a rehearsal, leave it out instead")
+	}
+	// Either the cluster has gone on without that recovery, or a clock was wrong.
+	return refuse(revived[0].Name+", which stems from a recovery although its date is earlier",
+		"if that recovery was a rehearsal or was abandoned, "+adviseLeavingOut(revived)+
+			"; to keep the space, leave out the copies with the drop instead")
+}
+
+// isLater reports whether c is from later in the cluster's history than another copy, either by the version of its
+// Set map or by its date. Where the history has forked, each of two copies can be later than the other.
+func (p *Plan) isLater(c, other *Copy) bool {
+	sameCluster := c.ID() == other.ID()
+	if sameCluster && c.Meta.Published.Map.Version > other.Meta.Published.Map.Version {
+		return true // Every recovery, restore and reopen skips many versions.
+	}
+	descends := c.Meta.Recovery.Ancestors[other.ID()] != 0 || other.Meta.Recovery.Ancestors[c.ID()] != 0
+	related := sameCluster || descends || p.chosen[c.ID()] && p.chosen[other.ID()]
+	lead := c.AsOf().Sub(other.AsOf())
+	onlyByClock := other.follows(c) || sameCluster && c.Set != other.Set && lead < clockSlack
+	return related && c.Dated() && lead > 0 && !onlyByClock
+}
+
+// adviseLeavingOut words how to repeat a command without some copies.
+func adviseLeavingOut(all []*Copy) string {
+	var flags, named []string
+	for _, c := range all {
+		flags = append(flags, Flag(c.Name))
+		if c.Origin == Named { // An exclusion does not apply to a file that is named.
+			named = append(named, Quote(c.Name))
+		}
+	}
+	advice := "repeat the command with " + strings.Join(flags, " ")
+	if named != nil {
+		advice += ", and name another backup in place of " + strings.Join(named, " and ")
+	}
+	return advice
+}
+
+// needed returns the ranges without those of the spaces that the plan keeps dropped.
+func (p *Plan) needed(all Ranges) Ranges {
+	all = maps.Clone(all)
+	maps.DeleteFunc(all, func(space string, _ []sets.Range) bool { return p.dropped[space] })
+	return all
+}

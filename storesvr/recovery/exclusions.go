@@ -1,0 +1,44 @@
+package recovery
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/seqsvr/seqsvr/storesvr/backup/bucket"
+)
+
+// Exclusions are the values of the --exclude flag: names of copies, places, members and Sets.
+type Exclusions []string
+
+// Has reports whether the operator has excluded the named copy, place or member. A URL without an endpoint
+// stands for that folder or object on any server.
+func (e Exclusions) Has(name string) bool {
+	return slices.ContainsFunc(e, func(x string) bool { return excludes(x, name) })
+}
+
+func excludes(exclusion, name string) bool {
+	if x, err := bucket.Parse(exclusion); err == nil && x.Endpoint == nil {
+		u, err := bucket.Parse(name)
+		return err == nil && u.Plain() == x.Plain()
+	}
+	return canonical(exclusion) == canonical(name)
+}
+
+// hasExactly is like Has, but tells the servers of a bucket apart in any case.
+func (e Exclusions) hasExactly(name string) bool {
+	return slices.ContainsFunc(e, func(x string) bool { return canonical(x) == canonical(name) })
+}
+
+// Flag returns the flag that excludes the named copy, quoted for a shell.
+func Flag(name string) string { return "--exclude " + Quote(name) }
+
+var plainWord = regexp.MustCompile(`^[\w./:@%+=,-]+$`)
+
+// Quote quotes a name for a shell.
+func Quote(name string) string {
+	if plainWord.MatchString(name) {
+		return name
+	}
+	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+}

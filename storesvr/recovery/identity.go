@@ -1,0 +1,253 @@
+package recovery
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+var errNoBackup = errors.New("it has no backup to use: name a folder that backup_url has named, or a *.seqbackup in it")
+
+// lineage has the copies whose cluster is known, newest first.
+type lineage []*Copy
+
+func (l lineage) newest(id string) *Copy { return first(l, func(c *Copy) bool { return c.ID() == id }) }
+
+// replaced reports whether one cluster was restored from another, which has made no backup since.
+func (l lineage) replaced(successor, id string) bool {
+	made := l.newest(id).Made
+	return slices.ContainsFunc(l, func(c *Copy) bool { return c.ID() == successor && status.Replaced(c.Meta.Recovery.Ancestors, id, made) })
+}
+
+// current returns the first copy of each cluster among some copies, unless another of them has replaced it.
+func (l lineage) current(among []*Copy) []*Copy {
+	clusters := onePerCluster(among)
+	current := filter(clusters, func(c *Copy) bool {
+		return !slices.ContainsFunc(clusters, func(other *Copy) bool { return l.replaced(other.ID(), c.ID()) })
+	})
+	if len(current) == 0 { // They were restored into each other.
+		return clusters
+	}
+	return current
+}
+
+// mayBeMeant reports whether an operator who names a folder may want another cluster than the target's
+// own. A new cluster may have been created by mistake after a loss, so having data proves nothing. The
+// target's cluster is meant if it is in the folder too, and has run beside the other one, not before it.
+func (l lineage) mayBeMeant(other, own string) bool {
+	inFolder := func(id string) []*Copy {
+		return filter(l, func(c *Copy) bool { return c.Origin == InFolder && c.ID() == id })
+	}
+	if other == own || len(inFolder(other)) == 0 {
+		return false
+	}
+	ranBeside := slices.ContainsFunc(inFolder(own), func(c *Copy) bool { return c.Made.Before(l.newest(other).Made) })
+	return !ranBeside || l.replaced(other, own)
+}
+
+func onePerCluster(all []*Copy) (firsts []*Copy) {
+	for _, c := range all {
+		if lineage(firsts).newest(c.ID()) == nil {
+			firsts = append(firsts, c)
+		}
+	}
+	return firsts
+}
+
+// identify decides whose backups are loaded. It returns the copy that stands for that cluster.
+func (p *Plan) identify(all []*Copy) (anchor *Copy, err error) {
+	q := &p.request
+	known := lineage(filter(newestFirst(all), func(c *Copy) bool { return c.Meta != nil }))
+	named := filter(all, func(c *Copy) bool { return c.Origin == Named })
+	for _, c := range named {
+		if g := &c.Meta.Genesis; q.Recover != "" && (g.Cluster != q.Cluster || g.Set != q.Recover) {
+			err := fmt.Errorf("%s is from Set %s of cluster %s, but this node is configured for Set %s of %s",
+				c.Name, g.Set, g.Cluster, q.Recover, q.Cluster)
+			if g.Cluster == q.Cluster {
+				err = fmt.Errorf("%w: to add another Set's backup, name its folder instead", err)
+			}
+			return nil, err
+		}
+	}
+	if len(named) > 0 {
+		anchor = known.current(named)[0]
+	} else if anchor, err = p.chooseCluster(known); errors.Is(err, errNoBackup) {
+		return nil, cmp.Or(p.checkUnreadable(all), err)
+	} else if err != nil {
+		return nil, err
+	}
+
+	p.chosen, p.own = map[string]bool{}, map[string]bool{}
+	for _, c := range known.current(append(named, anchor)) {
+		p.chosen[c.ID()] = true
+	}
+	for _, c := range onePerCluster(known) {
+		for id := range p.chosen {
+			if c.ID() == id || known.replaced(id, c.ID()) || known.replaced(c.ID(), id) {
+				p.own[c.ID()] = true
+			}
+		}
+		if c.ID() == q.ClusterID || lineage(named).newest(c.ID()) != nil {
+			p.own[c.ID()] = true
+		}
+		if !p.concerns(c, anchor) {
+			p.note("ignoring the backups of %s", c.Whose())
+		} else if c.ID() != anchor.ID() && c.Dated() && c.Made.After(known.newest(anchor.ID()).Made) {
+			p.note("warning: %s is newer, but from %s: for its users and settings, name it instead", c.Name, c.Whose())
+		} else if len(named) == 0 && known.replaced(anchor.ID(), c.ID()) {
+			p.note("assuming that this cluster has replaced %s; if it was a rehearsal, name %s instead", c.Whose(), Quote(c.Name))
+		}
+	}
+	return anchor, nil
+}
+
+// chooseCluster chooses where the operator has named no file. It refuses to guess.
+func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
+	q := &p.request
+	offered := filter(known, func(c *Copy) bool { return c.Origin != Nearby && !status.AwaitsRestore(c.Meta.Closed) })
+	if len(offered) == 0 {
+		return nil, fmt.Errorf("the folder cannot be restored: %w", errNoBackup)
+	}
+	fitting := known.current(filter(offered, func(c *Copy) bool { return q.Cluster == "" || c.Meta.Genesis.Cluster == q.Cluster }))
+	own := lineage(offered).newest(q.ClusterID)
+	// A cluster that has lost only part of its data needs its own backups.
+	needsOwn := q.ClusterID != "" && slices.ContainsFunc(q.Sets, func(s TargetSet) bool { return s.Lost })
+	rivals := filter(fitting, func(c *Copy) bool { return own != nil && !needsOwn && known.mayBeMeant(c.ID(), own.ID()) })
+	problem := "the folder has no backup of this cluster, " + q.Cluster
+	switch {
+	case len(rivals) > 0:
+		problem, fitting = "this is "+own.Whose()+", but the folder has backups of another one", append(rivals, own)
+	case own != nil && !p.namesOnlyOthers(known):
+		return own, nil
+	case own != nil:
+		other := first(offered, func(c *Copy) bool { return c.Origin == InFolder })
+		return nil, fmt.Errorf("%s, but one of %s: nothing was changed: name another folder, or none", problem, other.Whose())
+	case len(fitting) == 1 && !needsOwn:
+		return fitting[0], nil
+	case len(fitting) > 1:
+		problem = "the folder has backups of several clusters"
+	case q.Recover != "":
+		return nil, fmt.Errorf("%s, but one of %s: nothing was changed: name another folder, or correct the setting cluster", problem, offered[0].Whose())
+	default:
+		fitting = known.current(offered)
+	}
+	var choices []string
+	var advised []*Copy
+	for _, cluster := range fitting {
+		if c := first(offered, func(c *Copy) bool { return c.ID() == cluster.ID() && p.canBeBase(c) }); c != nil {
+			advised = append(advised, c)
+			name := Quote(c.Name)
+			if c.Origin == OwnData {
+				name = "nothing"
+			}
+			choices = append(choices, fmt.Sprintf("%s for %s, as of %s", name, c.Whose(), c.Made.Format(time.RFC3339)))
+		}
+	}
+	if advised == nil {
+		return nil, fmt.Errorf("%s, but %w", problem, errNoBackup)
+	}
+	return nil, &adviceError{fmt.Errorf("%s: nothing was changed: in place of the folder, name %s", problem, strings.Join(choices, "; or ")), advised}
+}
+
+// namesOnlyOthers reports whether the operator has named a folder whose backups are all from clusters of
+// other names. The node's own data does not stand in for what the operator has expected there.
+func (p *Plan) namesOnlyOthers(known lineage) bool {
+	inFolder := filter(known, func(c *Copy) bool { return c.Origin == InFolder })
+	related := func(c *Copy) bool {
+		return c.Meta.Genesis.Cluster == p.request.Cluster || known.newest(p.request.ClusterID).Meta.Recovery.Ancestors[c.ID()] != 0
+	}
+	return len(inFolder) > 0 && !slices.ContainsFunc(inFolder, related)
+}
+
+// checkIgnored refuses to open a Set with the backups of one cluster while it ignores those of the Set's
+// own cluster name. The wrong file was probably named, and the Set would repeat its numbers.
+func (p *Plan) checkIgnored(all []*Copy, anchor *Copy) error {
+	q := &p.request
+	ignored := filter(newestFirst(all), func(c *Copy) bool {
+		return !p.concerns(c, anchor) && c.Meta.Genesis.Cluster == q.Cluster && !status.AwaitsRestore(c.Meta.Closed)
+	})
+	if len(ignored) == 0 || !q.opensASet() {
+		return nil
+	}
+	var flags []string
+	for _, c := range ignored {
+		flags = append(flags, Flag(c.Name))
+	}
+	return fmt.Errorf("%s is from %s, but this cluster is named %s, and has backups next to it: nothing was changed: name %s instead, for %s; "+
+		"if this cluster is to continue the other one and give up its own counters, repeat the command with %s",
+		anchor.Name, anchor.Whose(), q.Cluster, Quote(ignored[0].Name), ignored[0].Whose(), strings.Join(flags, " "))
+}
+
+// checkVersion refuses to recover data that this binary could not run. A restore replays only what it knows.
+func (p *Plan) checkVersion() error {
+	version := p.Base.Meta.ClusterVersion()
+	if version <= state.MaxVersion {
+		return nil
+	}
+	problem := fmt.Sprintf("%s has cluster version %d, but this release supports only %d", p.Base.Name, version, state.MaxVersion)
+	if p.request.Recover == "" {
+		p.note("warning: %s: a restore leaves out the newer settings, and seqsvr recover refuses it", problem)
+		return nil
+	}
+	return fmt.Errorf("%s: nothing was changed: use the newer release; to roll back, start the nodes on empty directories with found_closed, and run seqctl restore", problem)
+}
+
+// LosesLogins returns a copy that has users although the plan's settings have none, or nil. Older backups of
+// the cluster do not count, because its users have been removed since.
+func (p *Plan) LosesLogins() *Copy {
+	if len(p.Base.Meta.Users.List) > 0 {
+		return nil
+	}
+	return first(p.Visible, func(c *Copy) bool {
+		return len(c.Meta.Users.List) > 0 && (c.Origin == OwnData || !p.Owns(c) || c.Made.After(p.Base.Made))
+	})
+}
+
+// concerns reports whether a copy may hold numbers that the target has issued. A cluster of the same name
+// may: it can be a restore that recorded no lineage, or a start at 1 by mistake. Its counters are
+// loaded, because advancing a counter never repeats a number.
+func (p *Plan) concerns(c, anchor *Copy) bool {
+	return c.Meta == nil || p.Owns(c) || c.Meta.Genesis.Cluster == anchor.Meta.Genesis.Cluster
+}
+
+func (p *Plan) canBeBase(c *Copy) bool {
+	return c.Err == nil && (p.request.Recover == "" || c.Set == p.request.Recover)
+}
+
+// chooseBase takes the settings from the most current copy of the anchor's cluster.
+func (p *Plan) chooseBase(anchor *Copy) error {
+	candidates := filter(p.Visible, func(c *Copy) bool { return c.ID() == anchor.ID() && p.canBeBase(c) })
+	if len(candidates) == 0 {
+		return fmt.Errorf("%s has no usable backup of Set %s here: nothing was changed: name a file of that Set", anchor.Whose(), cmp.Or(p.request.Recover, anchor.Set))
+	}
+	if p.request.Recover == "" {
+		p.Base = slices.MaxFunc(candidates, func(a, b *Copy) int {
+			return cmp.Or(cmp.Compare(a.Meta.Users.Version, b.Meta.Users.Version), cmp.Compare(a.Meta.Published.Map.Version, b.Meta.Published.Map.Version))
+		})
+		return nil
+	}
+	if !slices.Contains(candidates, anchor) {
+		anchor = cmp.Or(first(candidates, (*Copy).Dated), candidates[0])
+	}
+	bySettings(candidates, anchor)
+	if p.Base = candidates[0]; p.Base != anchor {
+		p.note("taking the spaces, key ranges and users from %s, which is newer than %s", p.Base.Name, anchor.Name)
+	}
+	if p.Base.Meta.Users.Version != anchor.Meta.Users.Version {
+		p.note("warning: the two may have different users: check seqctl user list afterwards")
+	}
+	err := p.reconcile()
+	p.Visible = filter(p.Visible, p.bearsOnBase)
+	return err
+}
+
+// bearsOnBase reports whether a copy may have keys of the Set that is recovered.
+func (p *Plan) bearsOnBase(c *Copy) bool {
+	return c.Set == p.Base.Set || c.Meta == nil || c.Ranges().Overlaps(p.recoveredRanges())
+}

@@ -1,0 +1,282 @@
+package recovery
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
+	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// upload stores a backup that was made the given number of hours after start.
+func upload(server *buckettest.Memory, s *backuptest.Set, hour int) string {
+	made := start.Add(time.Duration(hour) * time.Hour)
+	name := backup.Retention{Prefix: s.Genesis.Set + "-n1-"}.Name(made)
+	server.Put(name, s.Backup(made))
+	return name
+}
+
+func prepare(t *testing.T, q Request, names ...string) (*Plan, error) {
+	s := &Survey{Notes: io.Discard}
+	t.Cleanup(s.Close)
+	testenv.Must(t, s.AddNamed(t.Context(), names))
+	return Prepare(t.Context(), s, q, t.TempDir())
+}
+
+func mergeForRecovery(t *testing.T, folder string) (*Plan, snapshots.Source) {
+	t.Helper()
+	p, err := prepare(t, Request{Cluster: "prod", Recover: "s1"}, folder)
+	testenv.Must(t, err)
+	var b bytes.Buffer
+	_, err = Merge(t.Context(), &b, p.ForMerge())
+	testenv.Must(t, err)
+	source, err := snapshots.NewSource(&b)
+	testenv.Must(t, err)
+	return p, source
+}
+
+func expectLoad(t *testing.T, folder string, want ...string) {
+	t.Helper()
+	p, err := prepare(t, Request{}, folder)
+	testenv.Must(t, err)
+	if !slices.EqualFunc(p.Load, want, func(c *Copy, name string) bool { return baseName(c.Name) == name }) {
+		p.Print(t.Output())
+		t.Errorf("want %q", want)
+	}
+}
+
+func TestOnlyAnOlderArchivedBackupIsPassedOver(t *testing.T) {
+	server, s := buckettest.StartMemory(t), backuptest.New("prod", "a")
+	old, newest := upload(server, s, 1), upload(server, s, 2)
+	server.Refuse("GET", old, "InvalidObjectState")
+	expectLoad(t, server.URL, newest)
+	server.Refuse("GET", newest, "InvalidObjectState")
+	if _, err := prepare(t, Request{}, server.URL); !strings.Contains(fmt.Sprint(err), "archive tier") {
+		t.Error(err)
+	}
+}
+
+func TestBackupFromBeforeARollbackIsLoaded(t *testing.T) {
+	for _, trace := range []string{"a lower index", "less growth", "only the counters"} {
+		t.Run(trace, func(t *testing.T) {
+			server, before, after := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "a")
+			before.Applied, before.UIDs[7] = 50, 90_000_000
+			switch trace {
+			case "a lower index":
+				upload(server, after, 2)
+			case "less growth":
+				before.Recovery.Growth.Total = 90_000_000
+			}
+			after.Applied = 60
+			folder, old, newest := server.URL, upload(server, before, 1), upload(server, after, 3)
+			if trace == "only the counters" {
+				folder = t.TempDir()
+				testenv.Must(t, os.WriteFile(filepath.Join(folder, old), before.Backup(start), 0o600))
+				testenv.Must(t, os.WriteFile(filepath.Join(folder, newest), after.Backup(start.Add(time.Hour)), 0o600))
+			}
+			expectLoad(t, folder, newest, old)
+		})
+	}
+}
+
+func TestFolderOfAReplacedClusterIsUnambiguousUntilThatRunsOn(t *testing.T) {
+	server, old, successor := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
+	old.UIDs[7], successor.UIDs[7] = 5, 1005
+	successor.Recovery.Ancestors = map[string]int64{"a": start.Add(2 * time.Hour).UnixMilli()}
+	upload(server, old, 1)
+	expectLoad(t, server.URL, upload(server, successor, 4))
+	for _, q := range []Request{{Cluster: "test"}, {Cluster: "prod", ClusterID: "c", Sets: []TargetSet{{Name: "s1", Closed: true, Lost: true}}}} {
+		if _, err := prepare(t, q, server.URL); !strings.Contains(fmt.Sprint(err), "no backup of this cluster") {
+			t.Errorf("%+v: %v", q, err)
+		}
+	}
+	upload(server, old, 3)
+	if _, err := prepare(t, Request{}, server.URL); !strings.Contains(fmt.Sprint(err), "several clusters") {
+		t.Error(err)
+	}
+}
+
+func TestMergeRaisesVersionsOverAllCopies(t *testing.T) {
+	server, before, recovered := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "a")
+	before.Applied, before.RouteVersion, before.NextSession, before.Sections[1].Epoch = 90, 90, 90, 90
+	before.Directory.Map.Version, before.Published.Map.Version = 90, 90
+	recovered.Genesis.BootstrapID = status.Successor(before.Genesis.BootstrapID, start)
+	upload(server, before, 1)
+	newest := upload(server, recovered, 2)
+	p, source := mergeForRecovery(t, server.URL)
+	applied, m := source.Head()
+	got := []uint64{applied, m.RouteVersion, uint64(m.NextSession), uint64(m.Sections[1].Epoch), m.Published.Map.Version}
+	if baseName(p.Base.Name) != newest || slices.Min(got) != 90 {
+		t.Errorf("from %s, the index, route version, session, epoch and map version are %v", p.Base.Name, got)
+	}
+}
+
+func TestSetWithoutABackupIsRefusedAlthoughAnOlderCopyHasItsKeys(t *testing.T) {
+	server, s := buckettest.StartMemory(t), backuptest.New("prod", "a")
+	upload(server, s, 1)
+	testenv.Must(t, s.Directory.CreateSet("s2", []string{"s2.invalid:7110"}))
+	moved, err := s.Directory.Map.Give(s.Ranges[0], "s1", "s2")
+	testenv.Must(t, err)
+	s.Directory.Map, s.Ranges = moved, s.Ranges[1:]
+	s.Published = s.Directory.Published
+	upload(server, s, 2)
+	if _, err := prepare(t, Request{}, server.URL); !strings.Contains(fmt.Sprint(err), "--exclude s2") {
+		t.Error(err)
+	}
+	if p, err := prepare(t, Request{Exclude: Exclusions{"s2"}}, server.URL); err != nil || len(p.Load) != 2 {
+		t.Error(p, err)
+	}
+}
+
+func TestExcludingAFolderExcludesItsJournal(t *testing.T) {
+	var notes strings.Builder
+	dir := t.TempDir()
+	s := &Survey{Exclude: Exclusions{dir, "misspelled"}, Notes: &notes}
+	testenv.Must(t, s.AddFolder(t.Context(), dir, Nearby))
+	if s.WarnOfUnmatched(); len(s.Journals) > 0 || strings.Count(notes.String(), "matches no copy") != 1 {
+		t.Error(s.Journals, &notes)
+	}
+}
+
+func addSpaces(t *testing.T, s *backuptest.Set, names ...string) {
+	for _, name := range names {
+		testenv.Must(t, s.Directory.AddSpace(terms.Space{Name: name, Kind: terms.KindName}, s.Spaces()))
+		s.Published, s.Ranges = s.Directory.Published, s.Directory.Map.Owned(s.Genesis.Set)
+	}
+}
+
+func TestMergeMatchesSpacesByName(t *testing.T) {
+	server, old, successor := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
+	addSpaces(t, old, "x", "y", "z")
+	addSpaces(t, successor, "z", "y", "x")
+	old.Rooms, successor.Rooms = map[string]terms.Seq{"x": 10, "y": 20, "z": 30}, map[string]terms.Seq{"x": 11, "z": 3}
+	successor.Recovery.Ancestors = map[string]int64{"a": start.Add(2 * time.Hour).UnixMilli()}
+	upload(server, old, 1)
+	upload(server, successor, 3)
+	_, source := mergeForRecovery(t, server.URL)
+	var got []terms.Seq
+	testenv.Must(t, source.Each(func(_ terms.Key, rec state.Record, _ []state.Gap) error {
+		got = append(got, rec.Bound)
+		return nil
+	}))
+	if want := []terms.Seq{30, 20, 11}; !slices.Equal(got, want) {
+		t.Errorf("z, y and x are at %v, want %v", got, want)
+	}
+}
+
+func TestOneRefusalNamesAllCopiesWithASpaceThatARecoveryLacks(t *testing.T) {
+	server, old, successor := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
+	addSpaces(t, old, "x")
+	old.Rooms["x"] = 5
+	successor.Recovery.Ancestors = map[string]int64{"a": start.Add(4 * time.Hour).UnixMilli()}
+	for hour := range 3 {
+		upload(server, old, hour)
+	}
+	upload(server, successor, 5)
+	_, err := prepare(t, Request{Cluster: "prod", Recover: "s1"}, server.URL)
+	// With --close, the ancestor's settings would replace the cluster's.
+	if text := fmt.Sprint(err); strings.Count(text, "--exclude") != 3 || !strings.Contains(text, "seqctl restore") || strings.Contains(text, "--close") {
+		t.Error(err)
+	}
+	if p, err := prepare(t, Request{}, server.URL); err != nil || len(p.Spaces) != 3 {
+		t.Errorf("a restore does not add the space: %v", err)
+	}
+}
+
+func TestUIDAboveTheTargetsLargestIsRefusedBeforeTheRestore(t *testing.T) {
+	server, s := buckettest.StartMemory(t), backuptest.New("prod", "a")
+	s.UIDs[1000] = 5
+	upload(server, s, 1)
+	for largest, refused := range map[uint64]bool{999: true, 1000: false} {
+		spaces := []terms.Space{{ID: 1, Name: "uid", Kind: terms.KindUID, MaxUID: largest}}
+		if _, err := prepare(t, Request{Spaces: spaces}, server.URL); (err != nil) != refused {
+			t.Errorf("largest uid %d: %v", largest, err)
+		}
+	}
+}
+
+func TestRecoveryRefusesANewerClusterVersion(t *testing.T) {
+	s := backuptest.New("prod", "a")
+	s.Version = state.MaxVersion + 1
+	all := []*Copy{{Name: "newer", Origin: Named, Summary: backup.Summary{Heading: backup.Heading{Set: "s1", Made: start}, Meta: &s.Meta}}}
+	if _, err := Decide(all, Request{Cluster: "prod", Recover: "s1"}); !strings.Contains(fmt.Sprint(err), "has cluster version") {
+		t.Error(err)
+	}
+	if p, err := Decide(all, Request{}); err != nil || !strings.Contains(fmt.Sprint(p.notes), "has cluster version") {
+		t.Error("a restore must take the counters, with a warning:", err)
+	}
+}
+
+func TestReplicaOfABucketIsAnotherFolder(t *testing.T) {
+	replica, lost := buckettest.StartMemory(t), buckettest.StartMemory(t)
+	upload(replica, backuptest.New("prod", "a"), 1)
+	lost.Refuse("GET", "", "AccessDenied")
+	plain, _, _ := strings.Cut(lost.URL, "?")
+	for _, exclude := range []Exclusions{nil, {lost.URL}, {plain}} {
+		s := &Survey{Exclude: exclude, Notes: io.Discard}
+		testenv.Must(t, errors.Join(s.AddNamed(t.Context(), []string{replica.URL}), s.AddFolder(t.Context(), lost.URL, Nearby)))
+		_, err := Prepare(t.Context(), s, Request{Cluster: "prod", Recover: "s1"}, "")
+		if exclude == nil && !strings.Contains(fmt.Sprint(err), Flag(lost.URL)) || exclude != nil && (err != nil || len(s.Journals) != 1) {
+			t.Errorf("excluding %q: %v, with the journals %q", exclude, err, s.Journals)
+		}
+	}
+}
+
+func TestFolderDoesNotYieldToAClusterThatRestartedEmpty(t *testing.T) {
+	server, lost, restarted := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
+	name := upload(server, lost, 2)
+	upload(server, restarted, 3)
+	q := Request{Cluster: "prod", ClusterID: "b", Sets: []TargetSet{{Name: "s1"}}}
+	if _, err := prepare(t, q, server.URL); !strings.Contains(fmt.Sprint(err), name) {
+		t.Error(err)
+	}
+	upload(server, restarted, 1) // The two have run side by side.
+	if p, err := prepare(t, q, server.URL); err != nil || p.Base.ID() != "b" {
+		t.Error(err)
+	}
+}
+
+func TestNodesDataDoesNotStandInForAFolderOfAnotherName(t *testing.T) {
+	head := func(cluster string, origin Origin) *Copy {
+		return &Copy{Name: cluster, Origin: origin, Summary: backup.Summary{Heading: backup.Heading{Set: "s1", Made: start}, Meta: &backuptest.New(cluster, cluster).Meta}}
+	}
+	_, err := Decide([]*Copy{head("shop", OwnData), head("forum", InFolder)}, Request{Cluster: "shop", ClusterID: "shop", Recover: "s1"})
+	if !strings.Contains(fmt.Sprint(err), "but one of cluster forum") {
+		t.Error(err)
+	}
+}
+
+func TestAllCommandsRefuseABackupThatPredatesASpaceOfItsSet(t *testing.T) {
+	server, s, second := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "a")
+	testenv.Must(t, s.Directory.CreateSet("s2", []string{"s2.invalid:7110"}))
+	s.Published = s.Directory.Published
+	upload(server, s, 1)
+	addSpaces(t, s, "orders")
+	second.Genesis.Set, second.Genesis.Directory, second.Directory, second.Ranges, second.Published = "s2", false, nil, nil, s.Published
+	upload(server, second, 2)
+	for _, q := range []Request{{}, {Cluster: "prod", Recover: "s1"}} {
+		if _, err := prepare(t, q, server.URL); !strings.Contains(fmt.Sprint(err), "keys of set s1: all of orders") {
+			t.Errorf("%+v: %v", q, err)
+		}
+		q.Margin, q.Exclude = 1000, Exclusions{"s1"}
+		if _, err := prepare(t, q, server.URL); err != nil {
+			t.Errorf("%+v: %v", q, err)
+		}
+	}
+}

@@ -1,0 +1,35 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+)
+
+// CheckReplaces returns the reason why a verified new backup must not replace the file at path, if there is one.
+// After a loss or a rollback, that file may be the only copy of the counters. A damaged file has nothing to keep.
+func (c *Copy) CheckReplaces(ctx context.Context, path string) error {
+	old, err := peekNamed(ctx, path)
+	switch {
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("it cannot be compared with the new backup: %w", err)
+	case err != nil:
+		return ctx.Err()
+	case old.ID() != c.ID() && !status.Replaced(c.Meta.Recovery.Ancestors, old.ID(), old.Made):
+		return fmt.Errorf("it is from %s, which %s has not replaced", old.Whose(), c.Whose())
+	case old.Set != c.Set:
+		return fmt.Errorf("it is a backup of Set %s", old.Set)
+	case old.verify(ctx, io.Discard, "") != nil:
+		return ctx.Err()
+	}
+	// Log indexes repeat after a rollback, so only the counters show one that has been followed by much traffic.
+	lost, err := showsLoss(ctx, old, c, nil, 0)
+	if err == nil && (lost || old.ID() == c.ID() && old.Progress().NewerThan(c.Progress())) {
+		return errors.New("it is ahead of the new backup, so the Set may have lost data")
+	}
+	return err
+}
