@@ -10,7 +10,6 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv/tolerant"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -27,7 +26,7 @@ const productionLease = lease.DefaultTTL
 func startProcesses(t *testing.T, o cluster.ProcessOptions) *fleet {
 	t.Helper()
 	o.Bin = testenv.Binaries(t, "storesvr", "allocsvr")
-	o.LeaseTTL, o.RaftTimeout = tolerant.Timeouts(o.LeaseTTL, o.RaftTimeout, o.Stores)
+	o.LeaseTTL, o.RaftTimeout = cluster.TolerantTimeouts(o.LeaseTTL, o.RaftTimeout, o.Stores)
 	if o.Dir == "" {
 		o.Dir = cluster.MemoryDir(t)
 	}

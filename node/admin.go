@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/node/internal/traffic"
+	"github.com/seqsvr/seqsvr/node/internal/httpapi"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/control"
@@ -34,7 +34,7 @@ const (
 type adminForwarder struct {
 	unaryCalls
 	node    string
-	traffic *traffic.Recorder
+	traffic *httpapi.TrafficRecorder
 	slow    *slowlog.Log
 	leader  func() string
 	stores  []string

@@ -19,17 +19,13 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/frames"
-	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/node/httpapi"
 	"github.com/seqsvr/seqsvr/node/idkinds"
-	"github.com/seqsvr/seqsvr/node/internal/httproutes"
-	"github.com/seqsvr/seqsvr/node/internal/jumpaudit"
-	"github.com/seqsvr/seqsvr/node/internal/redisprobe"
+	"github.com/seqsvr/seqsvr/node/internal/httpapi"
+	"github.com/seqsvr/seqsvr/node/internal/httpd"
 	"github.com/seqsvr/seqsvr/node/internal/remote"
-	"github.com/seqsvr/seqsvr/node/internal/traffic"
 )
 
 // AllocConfig configures an Alloc.
@@ -79,11 +75,11 @@ type Alloc struct {
 	http       *httpd.Server
 	redis      *redis.Server
 	cutover    *cutover
-	redisProbe *redisprobe.Prober
+	redisProbe *redisProber
 	forward    *forward
 	ids        *idkinds.Service
 	admin      *adminForwarder
-	auditor    *jumpaudit.Auditor
+	auditor    *jumpAuditor
 	neighbours *Neighbours
 }
 
@@ -129,11 +125,11 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	undo.add(a.admin.conns.Close)
 	a.forward = newForward(as, append([]string{cfg.Addr}, cfg.Stores...), cfg.Cluster, cfg.Logger)
 	a.ids = idkinds.NewService(a.forward.client)
-	a.auditor = jumpaudit.Start(a.admin.recordEvent, cfg.Logger)
-	a.redisProbe = redisprobe.Start(a.redisTargets, a.ReportRedisUnreachable)
+	a.auditor = startJumpAuditor(a.admin.recordEvent, cfg.Logger)
+	a.redisProbe = startRedisProber(a.redisTargets, a.ReportRedisUnreachable)
 	undo.add(a.closeClient)
 	pipeline := a.newPipeline(&cfg)
-	a.admin.traffic = traffic.Record(pipeline.Metrics().Snapshot, a.work)
+	a.admin.traffic = httpapi.RecordTraffic(pipeline.Metrics().Snapshot, a.work)
 	pipeline.Metrics().Top = a.admin.traffic.Top
 	a.admin.slow = slowlog.Start(cmp.Or(cfg.SlowThreshold, slowlog.DefaultThreshold), cfg.Logger)
 	pipeline.Metrics().Slow = a.admin.slow
@@ -176,7 +172,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 			Pipeline: pipeline, AllowedHosts: cfg.HTTPAllowedHosts, Certs: cfg.Certs,
 			Guard: a.Guard(), Addr: cfg.Addr, Client: a.forward.client, Ids: a.ids, HTTPAddr: cfg.HTTPAddr, Faults: cfg.Faults,
 			Dialer: rpc.Dialer{TLS: dialer.TLS, Cluster: a.Server},
-			Routes: &httproutes.Source{Hub: a.Routes(), Own: a.SetAndLeader, Ask: relays.routesOf},
+			Routes: &httpapi.RouteSource{Hub: a.Routes(), Own: a.SetAndLeader, Ask: relays.routesOf},
 		})
 		if a.http, err = httpd.Serve(inTurns(cfg.HTTP), httpd.Config{
 			Ready: ready, Collectors: append(collectors, a.Collector(), pipeline.Metrics()), Pprof: cfg.Pprof, Guard: a.Guard(), API: api,
@@ -219,9 +215,9 @@ func (c *AllocConfig) openAdmin() (err error) {
 	return nil
 }
 
-func (a *Alloc) work() traffic.Work {
+func (a *Alloc) work() httpapi.Work {
 	stats := a.Stats()
-	return traffic.Work{Numbers: stats.Allocated, StoreWrites: stats.Operations}
+	return httpapi.Work{Numbers: stats.Allocated, StoreWrites: stats.Operations}
 }
 
 func (a *Alloc) spaces() []terms.Space {

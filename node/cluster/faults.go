@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/node"
+	"github.com/seqsvr/seqsvr/node/internal/httpd"
 )
 
 const (

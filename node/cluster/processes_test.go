@@ -8,13 +8,12 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv/tolerant"
 )
 
 func startProcesses(t *testing.T, o ProcessOptions) *Processes {
 	t.Helper()
 	o.Bin, o.Dir = testenv.Binaries(t, "storesvr", "allocsvr", "seqctl"), MemoryDir(t)
-	o.LeaseTTL, o.RaftTimeout = tolerant.Timeouts(o.LeaseTTL, o.RaftTimeout, o.Stores)
+	o.LeaseTTL, o.RaftTimeout = TolerantTimeouts(o.LeaseTTL, o.RaftTimeout, o.Stores)
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
 	begin := time.Now()

@@ -5,7 +5,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv/tolerant"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
 
@@ -34,7 +33,7 @@ func StartFor(t T, o Options) *Cluster {
 	if o.Dir == "" {
 		o.Dir = MemoryDir(t)
 	}
-	o.LeaseTTL, o.RaftTimeout = tolerant.Timeouts(o.LeaseTTL, o.RaftTimeout, o.Stores)
+	o.LeaseTTL, o.RaftTimeout = TolerantTimeouts(o.LeaseTTL, o.RaftTimeout, o.Stores)
 	set(&o.StopLinger, time.Millisecond)
 	c, err := Start(o)
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv/tolerant"
 	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
+	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // waitTimeout bounds every wait, only to keep a failing test from hanging.
@@ -45,7 +45,7 @@ func newSerialShell(t *testing.T) *shell {
 		T:        t,
 		bin:      testenv.Binaries(t, "seqsvr", "seqctl", "storesvr", "allocsvr"),
 		dir:      t.TempDir(),
-		settings: []string{"SEQ_LEASE_TTL=" + tolerant.LeaseTTL.String()},
+		settings: []string{"SEQ_LEASE_TTL=" + cluster.LeaseTTL.String()},
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/httpd"
+	"github.com/seqsvr/seqsvr/node/internal/httpd"
 )
 
 // Faults kills nodes on request, to demonstrate failover. Only an in-process development cluster

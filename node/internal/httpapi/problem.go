@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/admission"
-	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/node/internal/httpd"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 

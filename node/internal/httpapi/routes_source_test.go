@@ -1,4 +1,4 @@
-package httproutes
+package httpapi
 
 import (
 	"context"
@@ -57,7 +57,7 @@ func TestTableAndLookupMatchTheVectorsOfTheSDKs(t *testing.T) {
 	text, err := os.ReadFile("../../../sdks/conformance/routes.json")
 	testenv.Must(t, err)
 	var vectors struct {
-		Table *Table
+		Table *routeTable
 		Keys  []struct{ Space, Key, Position, Set, Owner string }
 	}
 	testenv.Must(t, json.Unmarshal(text, &vectors))
@@ -83,7 +83,7 @@ func TestTableAndLookupMatchTheVectorsOfTheSDKs(t *testing.T) {
 }
 
 func TestHeaderFollowsTheLeader(t *testing.T) {
-	s := &Source{Hub: router.NewHub(exampleTable(t, "one", exampleSet("s2", 5)))}
+	s := &RouteSource{Hub: router.NewHub(exampleTable(t, "one", exampleSet("s2", 5)))}
 	for leader, want := range map[string]string{"n1": "3 s1 7 s1a:7180", "n2": "3 s1 7 s1b:7180", "n3": "3 s1 7"} {
 		s.Own = func() (string, string) { return "s1", leader }
 		if got := s.Header(); !slices.Equal(got, []string{want}) {
@@ -96,7 +96,7 @@ func TestOtherSetsAreAskedOnDemandAndRemembered(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		var asked atomic.Int32
 		var answer atomic.Pointer[router.Table]
-		s := &Source{
+		s := &RouteSource{
 			Hub: router.NewHub(exampleTable(t, "one", &router.SetRoutes{Name: "s2", Stores: []string{"s2"}})),
 			Own: func() (string, string) { return "s1", "" },
 			Ask: func(ctx context.Context, _ string) (*seqpb.RouteTable, error) {

@@ -1,8 +1,4 @@
-// Package jumpaudit turns an AllocSvr's large advances into entries of the cluster's audit log.
-//
-// That log is small, and an application may make large advances all day. Each user therefore gets a
-// burst of separate entries, and after that one summary at a time.
-package jumpaudit
+package node
 
 import (
 	"context"
@@ -17,6 +13,11 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
+
+// This file turns an AllocSvr's large advances into entries of the cluster's audit log.
+//
+// That log is small, and an application may make large advances all day. Each user therefore gets a
+// burst of separate entries, and after that one summary at a time.
 
 const (
 	// A user can cause burst entries of each kind at once, and regains one every refill.
@@ -40,8 +41,8 @@ type allowance struct {
 	held dispatch.Jump
 }
 
-// Auditor queues audit entries, and sends them in the background.
-type Auditor struct {
+// jumpAuditor queues audit entries, and sends them in the background.
+type jumpAuditor struct {
 	log   *zap.Logger
 	queue chan *seqpb.Event
 	stop  context.CancelFunc
@@ -52,11 +53,11 @@ type Auditor struct {
 	jobs       []string // the IDs of the latest jobs
 }
 
-// Start returns an Auditor that passes its entries to record. It repeats a failed call, which is safe
+// startJumpAuditor returns an Auditor that passes its entries to record. It repeats a failed call, which is safe
 // because the audit log ignores duplicates.
-func Start(record func(context.Context, *seqpb.Event) error, log *zap.Logger) *Auditor {
+func startJumpAuditor(record func(context.Context, *seqpb.Event) error, log *zap.Logger) *jumpAuditor {
 	ctx, stop := context.WithCancel(context.Background())
-	a := &Auditor{log: log, queue: make(chan *seqpb.Event, queueMax), stop: stop, allowances: map[source]*allowance{}}
+	a := &jumpAuditor{log: log, queue: make(chan *seqpb.Event, queueMax), stop: stop, allowances: map[source]*allowance{}}
 	a.done.Go(func() {
 		for {
 			select {
@@ -77,14 +78,14 @@ func Start(record func(context.Context, *seqpb.Event) error, log *zap.Logger) *A
 }
 
 // Close stops the Auditor. Entries that were not sent remain only in the node's log.
-func (a *Auditor) Close() {
+func (a *jumpAuditor) Close() {
 	a.stop()
 	a.done.Wait()
 	a.refill()
 }
 
 // Note records a jump. It never blocks.
-func (a *Auditor) Note(j dispatch.Jump) {
+func (a *jumpAuditor) Note(j dispatch.Jump) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if j.Job.ID != "" && !j.Refused {
@@ -111,7 +112,7 @@ func (a *Auditor) Note(j dispatch.Jump) {
 	left.held.Count = count
 }
 
-func (a *Auditor) refill() {
+func (a *jumpAuditor) refill() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for from, left := range a.allowances {
@@ -124,7 +125,7 @@ func (a *Auditor) refill() {
 	}
 }
 
-func (a *Auditor) emit(j *dispatch.Jump) {
+func (a *jumpAuditor) emit(j *dispatch.Jump) {
 	e := entryOf(j)
 	a.log.Info("audited a counter jump", zap.String("event", e.Kind), zap.String("about", e.About), zap.String("user", e.User),
 		zap.String("from", e.From), zap.String("detail", e.Detail))

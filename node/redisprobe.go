@@ -1,6 +1,4 @@
-// Package redisprobe checks that the nodes' advertised Redis ports accept connections. A node can hold
-// its lease while a firewall or a wrong address keeps Redis clients out.
-package redisprobe
+package node
 
 import (
 	"context"
@@ -12,6 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/tcp"
 )
+
+// This file checks that the nodes' advertised Redis ports accept connections. A node can hold
+// its lease while a firewall or a wrong address keeps Redis clients out.
 
 const (
 	every   = time.Second
@@ -27,8 +28,8 @@ type port struct {
 	streak int
 }
 
-// Prober probes in the background.
-type Prober struct {
+// redisProber probes in the background.
+type redisProber struct {
 	stop context.CancelFunc
 	done sync.WaitGroup
 
@@ -36,11 +37,11 @@ type Prober struct {
 	ports map[string]port
 }
 
-// Start probes the addresses that targets returns, by node name. They include this node's own. After
+// startRedisProber probes the addresses that targets returns, by node name. They include this node's own. After
 // each round, it reports the nodes that are unreachable.
-func Start(targets func() map[string]string, report func(unreachable []string)) *Prober {
+func startRedisProber(targets func() map[string]string, report func(unreachable []string)) *redisProber {
 	ctx, stop := context.WithCancel(context.Background())
-	p := &Prober{stop: stop}
+	p := &redisProber{stop: stop}
 	p.done.Go(func() {
 		for notify.Pause(ctx, every) {
 			nodes := targets()
@@ -52,14 +53,14 @@ func Start(targets func() map[string]string, report func(unreachable []string)) 
 }
 
 // Close stops the probes.
-func (p *Prober) Close() {
+func (p *redisProber) Close() {
 	p.stop()
 	p.done.Wait()
 }
 
 // Down reports whether an address is unreachable. None is if all are: the addresses are then probably
 // meant for clients outside a NAT.
-func (p *Prober) Down(addr string) bool {
+func (p *redisProber) Down(addr string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, other := range p.ports {
@@ -70,7 +71,7 @@ func (p *Prober) Down(addr string) bool {
 	return false
 }
 
-func (p *Prober) round(ctx context.Context, addrs []string) {
+func (p *redisProber) round(ctx context.Context, addrs []string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if len(addrs) < 2 { // There is no choice to make.

@@ -9,15 +9,14 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/top"
 	"github.com/seqsvr/seqsvr/node/health"
-	"github.com/seqsvr/seqsvr/node/internal/traffic"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
 )
 
 type trafficReply struct {
-	TimeMS   int64           `json:"time_ms"`
-	WindowMS int64           `json:"window_ms"`
-	Points   []traffic.Point `json:"points"`
+	TimeMS   int64          `json:"time_ms"`
+	WindowMS int64          `json:"window_ms"`
+	Points   []trafficPoint `json:"points"`
 	// Missing lists the AllocSvrs that did not report their traffic.
 	Missing []string `json:"missing"`
 }
@@ -39,7 +38,7 @@ func (a *API) recentTraffic(w http.ResponseWriter, r *http.Request) error {
 	}
 	cache := &a.traffic
 	cache.mu.Lock()
-	if time.Since(cache.at) > traffic.Interval/2 {
+	if time.Since(cache.at) > Interval/2 {
 		cache.last = a.gatherTraffic(ctx, c.Routes())
 		cache.at = time.Now()
 	}
@@ -51,7 +50,7 @@ func (a *API) recentTraffic(w http.ResponseWriter, r *http.Request) error {
 // gatherTraffic asks the AllocSvrs directly, so it works without a quorum.
 func (a *API) gatherTraffic(ctx context.Context, routes *router.Table) *trafficReply {
 	now := time.Now()
-	reply := &trafficReply{TimeMS: now.UnixMilli(), WindowMS: traffic.Retention.Milliseconds(), Missing: []string{}}
+	reply := &trafficReply{TimeMS: now.UnixMilli(), WindowMS: Retention.Milliseconds(), Missing: []string{}}
 	nodes := top.FindNodes(ctx, setsOf(routes), a.askStatus, false, top.StoresTimeout)
 	for _, set := range nodes.UnknownSets {
 		reply.Missing = append(reply.Missing, "Set "+set)
@@ -72,7 +71,7 @@ func (a *API) gatherTraffic(ctx context.Context, routes *router.Table) *trafficR
 	}
 	asked.Wait()
 	slices.Sort(reply.Missing)
-	reply.Points = traffic.Merge(samples, now)
+	reply.Points = mergeTraffic(samples, now)
 	return reply
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/node/httpapi"
+	"github.com/seqsvr/seqsvr/node/internal/httpapi"
 )
 
 func TestAllocResponseReportsUncertainOutcomeAndSkippedNumbers(t *testing.T) {

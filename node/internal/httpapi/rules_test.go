@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/node/httpapi"
+	"github.com/seqsvr/seqsvr/node/internal/httpapi"
 )
 
 // The extra routes listed here are served by every node's HTTP server, outside this package.

@@ -1,9 +1,10 @@
-// Package tolerant chooses the timeouts of test clusters. A busy machine can stall a process for
-// several hundred milliseconds. With production's timeouts, that causes an election or ends a lease
-// in a test that expects neither.
-package tolerant
+package cluster
 
 import "time"
+
+// This file chooses the timeouts of test clusters. A busy machine can stall a process for
+// several hundred milliseconds. With production's timeouts, that causes an election or ends a lease
+// in a test that expects neither.
 
 const (
 	// LeaseTTL is the shortest lease that allows RaftTimeout.
@@ -14,9 +15,9 @@ const (
 	singleStoreRaftTimeout = 100 * time.Millisecond
 )
 
-// Timeouts replaces a zero lease or election timeout with one that tolerates stalls. A failover test
+// TolerantTimeouts replaces a zero lease or election timeout with one that tolerates stalls. A failover test
 // opts out by giving a shorter lease, and then gets production's election timeout too.
-func Timeouts(leaseTTL, raftTimeout time.Duration, stores int) (time.Duration, time.Duration) {
+func TolerantTimeouts(leaseTTL, raftTimeout time.Duration, stores int) (time.Duration, time.Duration) {
 	if leaseTTL == 0 {
 		leaseTTL = LeaseTTL
 	}

@@ -1,4 +1,4 @@
-package traffic
+package httpapi
 
 import (
 	"maps"
@@ -12,8 +12,8 @@ import (
 // settleTime is how long the newest samples stay hidden, to give all nodes time to record theirs.
 const settleTime = 500 * time.Millisecond
 
-// Point is the traffic of all nodes in one interval.
-type Point struct {
+// trafficPoint is the traffic of all nodes in one interval.
+type trafficPoint struct {
 	TimeMS   int64   `json:"time_ms"`
 	Requests float64 `json:"requests_per_second"`
 	Errors   float64 `json:"errors_per_second"`
@@ -24,8 +24,8 @@ type Point struct {
 	StoreWrites float64 `json:"store_writes_per_second"`
 }
 
-// Merge sums all nodes' samples into one point per interval, oldest first, going back by Retention.
-func Merge(samples []*seqpb.TrafficSample, now time.Time) []Point {
+// mergeTraffic sums all nodes' samples into one point per interval, oldest first, going back by Retention.
+func mergeTraffic(samples []*seqpb.TrafficSample, now time.Time) []trafficPoint {
 	sums := map[int64]counts{}
 	for _, s := range samples {
 		if age := now.Sub(time.UnixMilli(s.EndMs)); age < settleTime || age > Retention {
@@ -41,10 +41,10 @@ func Merge(samples []*seqpb.TrafficSample, now time.Time) []Point {
 		}
 		sums[s.EndMs] = c
 	}
-	points := []Point{}
+	points := []trafficPoint{}
 	for _, end := range slices.Sorted(maps.Keys(sums)) {
 		c := sums[end]
-		points = append(points, Point{
+		points = append(points, trafficPoint{
 			TimeMS: end, Requests: perSecond(c.requests), Errors: perSecond(c.errors), P99MS: float64(c.p99()) / float64(time.Millisecond),
 			Numbers: perSecond(c.Numbers), StoreWrites: perSecond(c.StoreWrites),
 		})

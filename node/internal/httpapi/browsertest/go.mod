@@ -1,5 +1,5 @@
 // A module of its own, so that driving a browser is nobody else's dependency.
-module github.com/seqsvr/seqsvr/node/httpapi/browsertest
+module github.com/seqsvr/seqsvr/node/internal/httpapi/browsertest
 
 go 1.26.0
 
@@ -18,4 +18,4 @@ require (
 	golang.org/x/sys v0.51.0 // indirect
 )
 
-replace github.com/seqsvr/seqsvr => ../../..
+replace github.com/seqsvr/seqsvr => ../../../..

@@ -1,4 +1,4 @@
-package traffic
+package httpapi
 
 import (
 	"testing"
@@ -11,10 +11,10 @@ import (
 
 func TestMergeSumsSamplesOfAllNodes(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		record := func(protocol string, bucket int) *Recorder {
+		record := func(protocol string, bucket int) *TrafficRecorder {
 			s := dispatch.Series{Protocol: protocol}
 			var work Work
-			r := Record(func() []dispatch.Series {
+			r := RecordTraffic(func() []dispatch.Series {
 				s.Codes[seqpb.Code_CODE_OK] += 90
 				s.Codes[seqpb.Code_CODE_BUSY] += 10
 				s.Buckets[bucket] += 100
@@ -31,7 +31,7 @@ func TestMergeSumsSamplesOfAllNodes(t *testing.T) {
 		time.Sleep(time.Second)
 		b := record("http", 9) // the latency bucket from 5 to 10 ms
 		time.Sleep(2 * Retention)
-		points := Merge(append(a.Samples(), b.Samples()...), time.Now())
+		points := mergeTraffic(append(a.Samples(), b.Samples()...), time.Now())
 		if len(points) != 60 || len(a.Samples()) != 60 {
 			t.Fatalf("%d points from %d samples", len(points), len(a.Samples()))
 		}
@@ -44,7 +44,7 @@ func TestMergeSumsSamplesOfAllNodes(t *testing.T) {
 }
 
 func TestNewSessionDoesNotCountAsWork(t *testing.T) {
-	r := &Recorder{}
+	r := &TrafficRecorder{}
 	for _, work := range []Work{{1000, 1}, {10, 2}, {30, 3}} {
 		r.add(time.Time{}, counts{Work: work})
 	}

@@ -1,6 +1,4 @@
-// Package traffic keeps a few minutes of an AllocSvr's request metrics, and samples of its keys, for
-// the console and seqctl top.
-package traffic
+package httpapi
 
 import (
 	"context"
@@ -13,6 +11,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/top"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
+
+// This file keeps a few minutes of an AllocSvr's request metrics, and samples of its keys, for
+// the console and seqctl top.
 
 const (
 	// Interval is the length of a sample. Samples end on multiples of it, so those of different nodes line up.
@@ -30,8 +31,8 @@ type counts struct {
 	latency          [len(dispatch.LatencyBounds) + 1]uint64
 }
 
-// Recorder samples request metrics in the background.
-type Recorder struct {
+// TrafficRecorder samples request metrics in the background.
+type TrafficRecorder struct {
 	// Top is the sampler for the node's requests. The Recorder tells it when a sampling period ends.
 	Top *top.Sampler
 
@@ -43,10 +44,10 @@ type Recorder struct {
 	samples []*seqpb.TrafficSample
 }
 
-// Record starts a Recorder that periodically samples the given functions' cumulative counters.
-func Record(snapshot func() []dispatch.Series, work func() Work) *Recorder {
+// RecordTraffic starts a Recorder that periodically samples the given functions' cumulative counters.
+func RecordTraffic(snapshot func() []dispatch.Series, work func() Work) *TrafficRecorder {
 	ctx, stop := context.WithCancel(context.Background())
-	r := &Recorder{stop: stop, Top: top.NewSampler(time.Now())}
+	r := &TrafficRecorder{stop: stop, Top: top.NewSampler(time.Now())}
 	r.done.Go(func() {
 		for notify.Pause(ctx, top.Period) {
 			r.Top.Rotate(time.Now())
@@ -67,19 +68,19 @@ func Record(snapshot func() []dispatch.Series, work func() Work) *Recorder {
 }
 
 // Close stops the sampling.
-func (r *Recorder) Close() {
+func (r *TrafficRecorder) Close() {
 	r.stop()
 	r.done.Wait()
 }
 
 // Samples returns the history, oldest first. The caller must not change the samples.
-func (r *Recorder) Samples() []*seqpb.TrafficSample {
+func (r *TrafficRecorder) Samples() []*seqpb.TrafficSample {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.samples)
 }
 
-func (r *Recorder) add(end time.Time, now counts) {
+func (r *TrafficRecorder) add(end time.Time, now counts) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := &seqpb.TrafficSample{EndMs: end.UnixMilli(), Requests: now.requests - r.last.requests, Errors: now.errors - r.last.errors}

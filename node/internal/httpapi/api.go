@@ -17,11 +17,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
-	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/node/internal/httproutes"
+	"github.com/seqsvr/seqsvr/node/internal/httpd"
 	"github.com/seqsvr/seqsvr/node/internal/remote"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -48,7 +47,7 @@ type Config struct {
 	// requests are checked against.
 	Dialer rpc.Dialer
 	// Routes, if set, is published to clients.
-	Routes *httproutes.Source
+	Routes *RouteSource
 	// Faults, if set, lets the console kill nodes, and makes the console open on its demo view.
 	Faults Faults
 }

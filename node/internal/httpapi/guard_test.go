@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/node/httpapi"
+	"github.com/seqsvr/seqsvr/node/internal/httpapi"
 )
 
 func TestCrossOriginAndForeignHostRequestsAreRejected(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/top"
-	"github.com/seqsvr/seqsvr/node/httpapi"
+	"github.com/seqsvr/seqsvr/node/internal/httpapi"
 )
 
 func TestOpenAPIDocumentListsEveryRoute(t *testing.T) {

@@ -21,7 +21,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv/tolerant"
+	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // pageTimeout bounds each page's lifetime. It allows for a machine that is busy with other tests.
@@ -40,7 +40,7 @@ type dev struct {
 }
 
 func startDev(args ...string) *dev {
-	common := []string{"dev", "--redis", "", "--lease-ttl", tolerant.LeaseTTL.String(), "--raft-timeout", tolerant.RaftTimeout.String()}
+	common := []string{"dev", "--redis", "", "--lease-ttl", cluster.LeaseTTL.String(), "--raft-timeout", cluster.RaftTimeout.String()}
 	c := exec.Command(filepath.Join(bin, "seqsvr"), append(common, args...)...)
 	out, err := c.StdoutPipe()
 	if err != nil {
@@ -255,7 +255,7 @@ func TestWriteREADMEPictures(t *testing.T) {
 			return err
 		}))
 		p.sees("#phone1 header", "missing 4")
-		if err := os.WriteFile("../../../docs/try-"+scheme+".webp", picture, 0o644); err != nil {
+		if err := os.WriteFile("../../../../docs/try-"+scheme+".webp", picture, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -3,7 +3,7 @@ package httpapi
 import (
 	"net/http"
 
-	"github.com/seqsvr/seqsvr/internal/httpd"
+	"github.com/seqsvr/seqsvr/node/internal/httpd"
 )
 
 // sameSite rejects cross-origin browser requests that could change state.

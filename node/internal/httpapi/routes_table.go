@@ -1,5 +1,4 @@
-// Package httproutes tells HTTP clients which node serves each key.
-package httproutes
+package httpapi
 
 import (
 	"slices"
@@ -8,31 +7,33 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// Table is the response to GET /v1/routes.
-type Table struct {
-	MapVersion uint64  `json:"map_version"`
-	Spaces     []Space `json:"spaces"`
-	Sets       []Set   `json:"sets"`
+// This file tells HTTP clients which node serves each key.
+
+// routeTable is the response to GET /v1/routes.
+type routeTable struct {
+	MapVersion uint64       `json:"map_version"`
+	Spaces     []routeSpace `json:"spaces"`
+	Sets       []routeSet   `json:"sets"`
 }
 
-// Space says how a space's keys map to positions, and its positions to Sets.
-type Space struct {
+// routeSpace says how a space's keys map to positions, and its positions to Sets.
+type routeSpace struct {
 	Name     string `json:"name"`
 	Kind     string `json:"kind"`
 	Exact    bool   `json:"exact"`
 	Unhashed bool   `json:"unhashed"`
 	// Ranges ascend from position 0. Each ends where the next begins.
-	Ranges []Range `json:"ranges"`
+	Ranges []routeRange `json:"ranges"`
 }
 
-// Range assigns positions to a Set, or to none if the name is empty.
-type Range struct {
+// routeRange assigns positions to a Set, or to none if the name is empty.
+type routeRange struct {
 	From uint64 `json:"from,string"`
 	Set  string `json:"set"`
 }
 
-// Set has version 0, and no nodes or owners, if it has never answered this node.
-type Set struct {
+// routeSet has version 0, and no nodes or owners, if it has never answered this node.
+type routeSet struct {
 	Name    string `json:"name"`
 	Version uint64 `json:"version"`
 	// Nodes are HTTP addresses.
@@ -42,26 +43,26 @@ type Set struct {
 }
 
 // tableOf combines the Set map of a table with the routes of its Sets.
-func tableOf(t *router.Table, sets []*router.SetRoutes) *Table {
-	out := &Table{MapVersion: t.Map.Version}
+func tableOf(t *router.Table, sets []*router.SetRoutes) *routeTable {
+	out := &routeTable{MapVersion: t.Map.Version}
 	for _, s := range t.Spaces {
-		space := Space{Name: s.Name, Kind: s.Kind.String(), Exact: s.Exact, Unhashed: s.Unhashed}
+		space := routeSpace{Name: s.Name, Kind: s.Kind.String(), Exact: s.Exact, Unhashed: s.Unhashed}
 		for _, e := range t.Map.Entries {
 			if e.Space == s.ID {
-				space.Ranges = append(space.Ranges, Range{uint64(e.Lo), e.Set})
+				space.Ranges = append(space.Ranges, routeRange{uint64(e.Lo), e.Set})
 			}
 		}
-		space.Ranges = slices.CompactFunc(space.Ranges, func(a, b Range) bool { return a.Set == b.Set })
+		space.Ranges = slices.CompactFunc(space.Ranges, func(a, b routeRange) bool { return a.Set == b.Set })
 		out.Spaces = append(out.Spaces, space)
 	}
 	for _, routes := range sets {
-		out.Sets = append(out.Sets, setOf(routes))
+		out.Sets = append(out.Sets, routeSetOf(routes))
 	}
 	return out
 }
 
-func setOf(routes *router.SetRoutes) Set {
-	set := Set{Name: routes.Name, Version: routes.Version, Nodes: []string{}, Owners: []int{}}
+func routeSetOf(routes *router.SetRoutes) routeSet {
+	set := routeSet{Name: routes.Name, Version: routes.Version, Nodes: []string{}, Owners: []int{}}
 	indices := map[terms.SessionID]int{0: -1}
 	for _, n := range routes.Nodes {
 		// A node that has lost its arena has two sessions until the first expires.

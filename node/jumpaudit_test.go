@@ -1,4 +1,4 @@
-package jumpaudit
+package node
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 func TestAFloodOfJumpsIsSummarizedAndHidesNoOtherUser(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		entries, reachable := make(chan *seqpb.Event, 100), time.Now().Add(time.Minute)
-		a := Start(func(_ context.Context, e *seqpb.Event) error {
+		a := startJumpAuditor(func(_ context.Context, e *seqpb.Event) error {
 			if time.Now().Before(reachable) {
 				return errors.New("no leader")
 			}

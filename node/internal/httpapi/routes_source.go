@@ -1,4 +1,4 @@
-package httproutes
+package httpapi
 
 import (
 	"context"
@@ -19,9 +19,9 @@ const (
 	lookupTimeout = time.Second
 )
 
-// Source provides the routes of all Sets. A node is told only those of its own Set, so it asks the
+// RouteSource provides the routes of all Sets. A node is told only those of its own Set, so it asks the
 // stores of the others when a client wants them.
-type Source struct {
+type RouteSource struct {
 	Hub *router.Hub
 	// Own returns the name of the node's Set and that of its leader. Either is empty if unknown.
 	Own func() (set, leader string)
@@ -50,7 +50,7 @@ type otherSet struct {
 }
 
 // Header returns the value of the header Seqsvr-Routes, or nil. The caller must not change it.
-func (s *Source) Header() []string {
+func (s *RouteSource) Header() []string {
 	t := s.Hub.Load()
 	set, leader := s.Own()
 	if h := s.header.Load(); h != nil && h.table == t && h.set == set && h.leader == leader {
@@ -73,7 +73,7 @@ func (s *Source) Header() []string {
 }
 
 // Table returns the routes within lookupTimeout. It does not wait for a Set whose last lookup failed.
-func (s *Source) Table() (*Table, error) {
+func (s *RouteSource) Table() (*routeTable, error) {
 	own, _ := s.Own()
 	if own == "" || !s.Hub.Load().Known() {
 		return nil, status.Refusef(seqpb.Code_CODE_NOT_READY, "this node knows no routes yet")
@@ -93,7 +93,7 @@ func (s *Source) Table() (*Table, error) {
 	return tableOf(t, sets), nil
 }
 
-func (s *Source) startLookups(own string) (awaited []chan struct{}) {
+func (s *RouteSource) startLookups(own string) (awaited []chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known := s.others
@@ -119,7 +119,7 @@ func (s *Source) startLookups(own string) (awaited []chan struct{}) {
 }
 
 // lookUp takes the first answer of a Set's stores. If that is stale, the Set's own nodes tell the client.
-func (s *Source) lookUp(set *router.SetRoutes, other *otherSet) {
+func (s *RouteSource) lookUp(set *router.SetRoutes, other *otherSet) {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
 	answers := make(chan *router.SetRoutes, len(set.Stores))
@@ -143,7 +143,7 @@ func (s *Source) lookUp(set *router.SetRoutes, other *otherSet) {
 }
 
 // askStore returns nil unless the store knows the Set's routes.
-func (s *Source) askStore(ctx context.Context, store, set string) *router.SetRoutes {
+func (s *RouteSource) askStore(ctx context.Context, store, set string) *router.SetRoutes {
 	reply, err := s.Ask(ctx, store)
 	if err != nil {
 		return nil
