@@ -6,13 +6,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 	"github.com/seqsvr/seqsvr/allocsvr/issue"
+	"github.com/seqsvr/seqsvr/allocsvr/keywatch"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/internal/bulk"
-	"github.com/seqsvr/seqsvr/internal/dispatch"
-	"github.com/seqsvr/seqsvr/internal/keywatch"
-	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -37,7 +37,7 @@ func scratchOf(r *dispatch.Request) *scratch {
 
 func (b backend) Spaces(r *dispatch.Request) ([]terms.Space, error) {
 	sv, err := b.s.awaitServing(func() context.Context {
-		r.Waits(slowlog.Section)
+		r.Waits(traffic.Section)
 		return r.Context()
 	}, r.Timeout)
 	if err != nil {
@@ -226,7 +226,7 @@ func (b backend) Current(r *dispatch.Request) error {
 func awaitStores(r *dispatch.Request, sv *serving, keys int, witness *dispatch.Item) error {
 	err := r.AwaitStores(keys, witness)
 	if !sv.Serves(witness.Key) && !sv.ServesExact(witness.Key) {
-		r.Waits(slowlog.Section)
+		r.Waits(traffic.Section)
 	}
 	return err
 }
@@ -273,7 +273,7 @@ func (b backend) Advance(r *dispatch.Request) error {
 			return err
 		}
 	}
-	r.Waits(slowlog.Stores) // A large advance has passed no gate.
+	r.Waits(traffic.Stores) // A large advance has passed no gate.
 	sv.issuer.Advance(r.Context(), asks, b.timeout(r))
 	for i := range r.Items {
 		if it := &r.Items[i]; it.Pending() {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -99,7 +99,7 @@ func TestTheLogAndTheHookTellSevenCausesOfSlowCallsApart(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			keys += e.Keys
-			if e.Duration >= slowlog.DefaultThreshold {
+			if e.Duration >= traffic.DefaultSlowThreshold {
 				slow = append(slow, e)
 			}
 		}))

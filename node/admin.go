@@ -7,10 +7,10 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
-	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/internal/httpapi"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -35,7 +35,7 @@ type adminForwarder struct {
 	unaryCalls
 	node    string
 	traffic *httpapi.TrafficRecorder
-	slow    *slowlog.Log
+	slow    *traffic.SlowLog
 	leader  func() string
 	stores  []string
 	conns   adminrpc.Forwarder

@@ -14,13 +14,13 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr"
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 	"github.com/seqsvr/seqsvr/allocsvr/redis"
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/rpc"
-	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/idkinds"
 	"github.com/seqsvr/seqsvr/node/internal/httpapi"
@@ -74,7 +74,7 @@ type Alloc struct {
 	inner      *rpc.Server // the admin port, which other nodes also use
 	http       *httpd.Server
 	redis      *redis.Server
-	cutover    *cutover
+	cutover    *cutoverState
 	redisProbe *redisProber
 	forward    *forward
 	ids        *idkinds.Service
@@ -131,7 +131,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	pipeline := a.newPipeline(&cfg)
 	a.admin.traffic = httpapi.RecordTraffic(pipeline.Metrics().Snapshot, a.work)
 	pipeline.Metrics().Top = a.admin.traffic.Top
-	a.admin.slow = slowlog.Start(cmp.Or(cfg.SlowThreshold, slowlog.DefaultThreshold), cfg.Logger)
+	a.admin.slow = traffic.StartSlowLog(cmp.Or(cfg.SlowThreshold, traffic.DefaultSlowThreshold), cfg.Logger)
 	pipeline.Metrics().Slow = a.admin.slow
 	undo.add(a.closeReports)
 	if err = cfg.openAdmin(); err != nil {

@@ -11,19 +11,19 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/redis/cutover"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/redis/rediscutover"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// cutover routes Redis commands while counters are being migrated from an old Redis server. It
+// cutoverState routes Redis commands while counters are being migrated from an old Redis server. It
 // sends each affected key to the side that currently allocates: the old server or this cluster. See
 // docs/develop/decisions.md#redis-cutover.
-type cutover struct {
+type cutoverState struct {
 	dispatch.Remote
 	guard *access.Guard
 	node  string
@@ -37,7 +37,7 @@ type cutover struct {
 
 	mu    sync.Mutex
 	at    *access.Cutover
-	marks *rediscutover.Marks
+	marks *cutover.Marks
 	calls *sync.WaitGroup
 }
 
@@ -55,8 +55,8 @@ const (
 	deregisterRetry   = 100 * time.Millisecond
 )
 
-func newCutover(here dispatch.Remote, guard *access.Guard, node string, log *zap.Logger, report func(string)) *cutover {
-	c := &cutover{Remote: here, guard: guard, node: node, log: log, report: report}
+func newCutover(here dispatch.Remote, guard *access.Guard, node string, log *zap.Logger, report func(string)) *cutoverState {
+	c := &cutoverState{Remote: here, guard: guard, node: node, log: log, report: report}
 	c.open, c.end = context.WithCancel(context.Background())
 	c.wg.Go(c.follow)
 	return c
@@ -64,7 +64,7 @@ func newCutover(here dispatch.Remote, guard *access.Guard, node string, log *zap
 
 // follow keeps this node registered in the old Redis server while counters are migrated from it, so
 // that seqctl can tell which nodes take part in the migration.
-func (c *cutover) follow() {
+func (c *cutoverState) follow() {
 	failing := false
 	for {
 		changed := c.guard.Changed()
@@ -91,7 +91,7 @@ func (c *cutover) follow() {
 
 // probe registers this node in the old Redis server. It returns an error message if the keys being
 // migrated cannot be served, and "" otherwise.
-func (c *cutover) probe(m *rediscutover.Marks) string {
+func (c *cutoverState) probe(m *cutover.Marks) string {
 	ctx, cancel := context.WithTimeout(c.open, oldServerTimeout)
 	defer cancel()
 	// A migration that is still starting is an error only if this node had registered before this
@@ -99,7 +99,7 @@ func (c *cutover) probe(m *rediscutover.Marks) string {
 	state, stateErr := m.State(ctx)
 	err := cmp.Or(m.Join(c.open, c.node), stateErr)
 	if err == nil && state.Starting && state.Nodes[c.node] {
-		err = rediscutover.ErrStarting
+		err = cutover.ErrStarting
 	}
 	if err == nil {
 		return ""
@@ -109,7 +109,7 @@ func (c *cutover) probe(m *rediscutover.Marks) string {
 
 // acquireOldServer returns the client for the old Redis server, or nil if no cutover is active. The
 // caller must call done when it has finished with the client.
-func (c *cutover) acquireOldServer() (m *rediscutover.Marks, done func()) {
+func (c *cutoverState) acquireOldServer() (m *cutover.Marks, done func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := c.guard.Cutover()
@@ -120,7 +120,7 @@ func (c *cutover) acquireOldServer() (m *rediscutover.Marks, done func()) {
 			c.wg.Go(func() { c.leave(m, calls, ended) })
 		}
 		if c.marks = nil; at != nil {
-			c.marks, c.calls = rediscutover.Open(*at, c.Remote, oldServerConns, oldServerTimeout), &sync.WaitGroup{}
+			c.marks, c.calls = cutover.Open(*at, c.Remote, oldServerConns, oldServerTimeout), &sync.WaitGroup{}
 		}
 	}
 	if c.at = at; at == nil {
@@ -132,7 +132,7 @@ func (c *cutover) acquireOldServer() (m *rediscutover.Marks, done func()) {
 
 // leave closes the client of the old Redis server after its calls have finished. If the migration
 // has ended, it first removes this node's registration from that server.
-func (c *cutover) leave(m *rediscutover.Marks, calls *sync.WaitGroup, ended bool) {
+func (c *cutoverState) leave(m *cutover.Marks, calls *sync.WaitGroup, ended bool) {
 	defer m.Close()
 	if calls.Wait(); !ended {
 		return
@@ -150,7 +150,7 @@ func (c *cutover) leave(m *rediscutover.Marks, calls *sync.WaitGroup, ended bool
 }
 
 // close must be called only when no commands are in flight.
-func (c *cutover) close() {
+func (c *cutoverState) close() {
 	c.end()
 	c.wg.Wait()
 	c.mu.Lock()
@@ -163,7 +163,7 @@ func (c *cutover) close() {
 
 // Alloc allocates numbers while counters are being migrated from Redis. If this cluster allocates
 // on such a key, it records the number in the old Redis server before returning it.
-func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
+func (c *cutoverState) Alloc(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.acquireOldServer()
 	defer done()
 	for left := split(ctx, m, items, c.Remote.Alloc); len(left) > 0; {
@@ -174,8 +174,8 @@ func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
 
 // allocOld allocates on keys that are being migrated from Redis. If the migration is rolled back
 // during the call, it returns the items that the caller must retry.
-func (c *cutover) allocOld(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item) (again []*dispatch.Item) {
-	turn := exchange(ctx, m, items, func(it *dispatch.Item) (rediscutover.Op, terms.Seq) { return rediscutover.Count, terms.Seq(it.N) })
+func (c *cutoverState) allocOld(ctx context.Context, m *cutover.Marks, items []*dispatch.Item) (again []*dispatch.Item) {
+	turn := exchange(ctx, m, items, func(it *dispatch.Item) (cutover.Op, terms.Seq) { return cutover.Count, terms.Seq(it.N) })
 	if !turn.Here() {
 		return nil
 	}
@@ -185,9 +185,9 @@ func (c *cutover) allocOld(ctx context.Context, m *rediscutover.Marks, items []*
 	if len(given) == 0 {
 		return nil
 	}
-	numbers := make([]rediscutover.Number, len(given))
+	numbers := make([]cutover.Number, len(given))
 	for i, it := range given {
-		numbers[i] = rediscutover.Number{Key: it.RedisKey(), Last: int64(it.Value)}
+		numbers[i] = cutover.Number{Key: it.RedisKey(), Last: int64(it.Value)}
 	}
 	if err := m.Confirm(ctx, turn, numbers); err != nil {
 		return failAll(given, err)
@@ -202,37 +202,37 @@ func (c *cutover) allocOld(ctx context.Context, m *rediscutover.Marks, items []*
 
 // Current reads counters. For a key that is being migrated from Redis, it returns the Redis value
 // or this cluster's value, whichever is higher.
-func (c *cutover) Current(ctx context.Context, items []*dispatch.Item) error {
+func (c *cutoverState) Current(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.acquireOldServer()
 	defer done()
-	exchange(ctx, m, split(ctx, m, items, c.Remote.Current), func(*dispatch.Item) (rediscutover.Op, terms.Seq) { return rediscutover.Read, 0 })
+	exchange(ctx, m, split(ctx, m, items, c.Remote.Current), func(*dispatch.Item) (cutover.Op, terms.Seq) { return cutover.Read, 0 })
 	return nil
 }
 
 // Advance increases the counter in the old Redis server or in this cluster, whichever is active.
-func (c *cutover) Advance(ctx context.Context, items []*dispatch.Item) error {
+func (c *cutoverState) Advance(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.acquireOldServer()
 	defer done()
-	exchange(ctx, m, split(ctx, m, items, c.Remote.Advance), func(it *dispatch.Item) (rediscutover.Op, terms.Seq) {
+	exchange(ctx, m, split(ctx, m, items, c.Remote.Advance), func(it *dispatch.Item) (cutover.Op, terms.Seq) {
 		if it.IfNone {
-			return rediscutover.Seed, it.To
+			return cutover.Seed, it.To
 		}
-		return rediscutover.Advance, it.To
+		return cutover.Advance, it.To
 	})
 	return nil
 }
 
-func exchange(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item, op func(*dispatch.Item) (rediscutover.Op, terms.Seq)) rediscutover.Turn {
+func exchange(ctx context.Context, m *cutover.Marks, items []*dispatch.Item, op func(*dispatch.Item) (cutover.Op, terms.Seq)) cutover.Turn {
 	if len(items) == 0 {
 		return 0
 	}
-	keys := make([]rediscutover.Key, len(items))
+	keys := make([]cutover.Key, len(items))
 	for i, it := range items {
 		keys[i].Name = it.RedisKey()
 		keys[i].Op, keys[i].Arg = op(it)
 	}
 	turn, err := m.Exchange(ctx, keys)
-	for end := time.Now().Add(oldServerTimeout); errors.Is(err, rediscutover.ErrStarting) && time.Now().Before(end) && notify.Pause(ctx, startingPause); {
+	for end := time.Now().Add(oldServerTimeout); errors.Is(err, cutover.ErrStarting) && time.Now().Before(end) && notify.Pause(ctx, startingPause); {
 		turn, err = m.Exchange(ctx, keys)
 	}
 	for i, it := range items {
@@ -245,7 +245,7 @@ func exchange(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item
 type remoteOp func(context.Context, []*dispatch.Item) error
 
 // split returns the items whose keys are being migrated from Redis. It runs op on all other items.
-func split(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item, op remoteOp) (old []*dispatch.Item) {
+func split(ctx context.Context, m *cutover.Marks, items []*dispatch.Item, op remoteOp) (old []*dispatch.Item) {
 	if m == nil {
 		runAll(ctx, items, op)
 		return nil

@@ -14,9 +14,9 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/redis/cutover"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/dispatch"
-	"github.com/seqsvr/seqsvr/internal/redis/rediscutover"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -112,7 +112,7 @@ func TestNumbersStayConsecutiveDuringMigrationFromRedisAndRollback(t *testing.T)
 		t.Fatal(err)
 	}
 	here := &counters{at: map[string]terms.Seq{}}
-	operator := rediscutover.Open(at, here, 2, time.Minute)
+	operator := cutover.Open(at, here, 2, time.Minute)
 	defer operator.Close()
 	if err := errors.Join(operator.Begin(ctx, "c"), operator.Turn(ctx, false)); err != nil {
 		t.Fatal(err)
@@ -125,7 +125,7 @@ func TestNumbersStayConsecutiveDuringMigrationFromRedisAndRollback(t *testing.T)
 
 	const keys, callers, rounds = 3, 12, 20
 	c := &callerGroup{got: map[string][]int64{}, calls: make([]atomic.Int64, callers)}
-	var nodes []*cutover
+	var nodes []*cutoverState
 	for i := range 2 {
 		guard := access.NewGuard()
 		guard.Learn(users)
@@ -168,7 +168,7 @@ func TestNumbersStayConsecutiveDuringMigrationFromRedisAndRollback(t *testing.T)
 		if err := operator.Turn(ctx, round%2 == 0); err != nil {
 			t.Fatal(err)
 		}
-		if err := operator.ExchangeAll(ctx, func([]rediscutover.Key) {}); err != nil {
+		if err := operator.ExchangeAll(ctx, func([]cutover.Key) {}); err != nil {
 			t.Fatal(err)
 		}
 		c.awaitProgress(t)

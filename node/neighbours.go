@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 )
 
 // Neighbours lists the AllocSvrs that run in one process. They forward Redis requests to each other

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/seqsvr/seqsvr/allocsvr/internal/storeread"
+	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -17,13 +17,13 @@ import (
 // from the stores only if its reader is behind, and after its value, so that no gap below that is missed.
 func (s *Issuer) Diff(ctx context.Context, reads []Read, cold []int, last []terms.Seq, timeout time.Duration) (inGaps []int64) {
 	deadline := time.Now().Add(timeout)
-	stored := make(map[terms.Key]storeread.Result, len(cold))
+	stored := make(map[terms.Key]storelink.ReadResult, len(cold))
 	read := func(ctx context.Context, keys []terms.Key, exact bool) ([]terms.Seq, []uint32, []int, error) {
 		results, err := s.cfg.Store.LookupWithGaps(ctx, keys, exact)
 		for i, result := range results {
 			stored[keys[i]] = result
 		}
-		values, presence, elsewhere := storeread.Split(results)
+		values, presence, elsewhere := storelink.SplitReads(results)
 		return values, presence, elsewhere, err
 	}
 	s.readCold(ctx, reads, cold, timeout, read)
@@ -55,14 +55,14 @@ func (s *Issuer) Diff(ctx context.Context, reads []Read, cold []int, last []term
 		switch {
 		case err == nil:
 			inGaps[i] = countInGaps(results[n], last[i], reads[i].Value)
-		case errors.Is(err, storeread.ErrBacklog): // After -1, the caller would ask for the gaps at once.
+		case errors.Is(err, storelink.ErrReadBacklog): // After -1, the caller would ask for the gaps at once.
 			reads[i].fail(s.ReadFailure(err))
 		}
 	}
 	return inGaps
 }
 
-func countInGaps(stored storeread.Result, last, current terms.Seq) (n int64) {
+func countInGaps(stored storelink.ReadResult, last, current terms.Seq) (n int64) {
 	if stored.Elsewhere {
 		return -1
 	}

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/seqsvr/seqsvr/allocsvr/keywatch"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
-	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/keywatch"
 	"github.com/seqsvr/seqsvr/internal/changefeed"
-	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 

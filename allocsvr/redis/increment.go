@@ -5,7 +5,7 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 

@@ -3,7 +3,7 @@ package redis
 import (
 	"bytes"
 
-	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 	"github.com/seqsvr/seqsvr/internal/status"
 )
 

@@ -3,7 +3,7 @@ package redis
 import (
 	"github.com/tidwall/redcon"
 
-	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 )
 
 // workspace holds the buffers and request state that a connection needs while its commands run. An

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/seqsvr/seqsvr/allocsvr/internal/storeread"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -16,20 +15,20 @@ import (
 // With anyNode, this node need not own the keys. A key then counts as unreadable while an AllocSvr holds
 // reserved numbers for it, because only that AllocSvr knows its current value.
 func (s *Session) Lookup(ctx context.Context, keys []terms.Key, anyNode bool) (vals []terms.Seq, presence []uint32, away []int, err error) {
-	results, err := s.queueRead(ctx, storeread.Kind{AnyNode: anyNode}, keys)
+	results, err := s.queueRead(ctx, ReadKind{AnyNode: anyNode}, keys)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	vals, presence, away = storeread.Split(results)
+	vals, presence, away = SplitReads(results)
 	return vals, presence, away, nil
 }
 
 // LookupWithGaps is like Lookup, but also returns each key's gaps, from the same state as its value.
-func (s *Session) LookupWithGaps(ctx context.Context, keys []terms.Key, anyNode bool) ([]storeread.Result, error) {
-	return s.queueRead(ctx, storeread.Kind{AnyNode: anyNode, WithGaps: true}, keys)
+func (s *Session) LookupWithGaps(ctx context.Context, keys []terms.Key, anyNode bool) ([]ReadResult, error) {
+	return s.queueRead(ctx, ReadKind{AnyNode: anyNode, WithGaps: true}, keys)
 }
 
-func (s *Session) queueRead(ctx context.Context, kind storeread.Kind, keys []terms.Key) ([]storeread.Result, error) {
+func (s *Session) queueRead(ctx context.Context, kind ReadKind, keys []terms.Key) ([]ReadResult, error) {
 	if l, _ := s.linkNow(); l == nil {
 		return nil, ErrNoLeader
 	}
@@ -39,12 +38,12 @@ func (s *Session) queueRead(ctx context.Context, kind storeread.Kind, keys []ter
 // ReachLeader succeeds if the leader answers and has a quorum. It reads no key, and bypasses the queue of
 // reads, whose length says nothing about this node's contact with the leader.
 func (s *Session) ReachLeader(ctx context.Context) error {
-	_, err := s.sendRead(ctx, storeread.Kind{}, nil)
+	_, err := s.sendRead(ctx, ReadKind{}, nil)
 	return err
 }
 
-// sendRead implements storeread.Send.
-func (s *Session) sendRead(ctx context.Context, kind storeread.Kind, keys []terms.Key) (*seqpb.ReadReply, error) {
+// sendRead implements SendRead.
+func (s *Session) sendRead(ctx context.Context, kind ReadKind, keys []terms.Key) (*seqpb.ReadReply, error) {
 	l, _ := s.linkNow()
 	if l == nil {
 		return nil, ErrNoLeader

@@ -11,7 +11,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
-	"github.com/seqsvr/seqsvr/allocsvr/internal/storeread"
 	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/commitstream"
@@ -119,7 +118,7 @@ type Session struct {
 	requestsSince  atomic.Int64
 	// throttle learns of other nodes' callers from the leader's replies.
 	throttle bulk.Throttle
-	reads    *storeread.Queue
+	reads    *ReadQueue
 
 	mu       sync.Mutex
 	link     *link          // nil while there is no leader
@@ -162,7 +161,7 @@ func NewSession(cfg Config) *Session {
 		recheckBootstrap: make(chan struct{}, 1),
 		done:             make(chan struct{}),
 	}
-	s.reads = storeread.New(s.sendRead)
+	s.reads = NewReadQueue(s.sendRead)
 	return s
 }
 

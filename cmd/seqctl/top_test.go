@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/top"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -62,7 +62,7 @@ func TestTopNamesTheFiveHottestKeysOfAZipfLoadAndTheirUser(t *testing.T) {
 			_, err := sdk.AllocMany(t.Context(), batch)
 			testenv.Must(t, err)
 		}
-		var report top.Report
+		var report traffic.Report
 		testenv.Must(t, json.Unmarshal([]byte(expectRun(t, server, "", admin+"top --limit 5 -o json", 0)), &report))
 		var got []string
 		for _, row := range report.Keys {
@@ -96,9 +96,9 @@ func TestTopCoversAllSetsAndPrintsKeysAsText(t *testing.T) {
 		if strings.ContainsAny(table+line, "\x1b\u009b\x07\x7f") {
 			t.Fatalf("control characters in %q or %q", table, line)
 		}
-		var report top.Report
+		var report traffic.Report
 		testenv.Must(t, json.Unmarshal([]byte(line), &report))
-		if !slices.ContainsFunc(report.Keys, func(r top.Row) bool { return r.Key == hostile }) ||
+		if !slices.ContainsFunc(report.Keys, func(r traffic.Row) bool { return r.Key == hostile }) ||
 			!strings.Contains(table, strconv.Quote(hostile)) || !regexp.MustCompile(`(?m)^1500 +uid .* anonymous$`).MatchString(table) {
 			return fmt.Errorf("%s%s", table, line)
 		}
@@ -155,7 +155,7 @@ func TestTopSlowListsTheRequestsOfAllNodesWithoutTheirKeys(t *testing.T) {
 	if line := expectRun(t, server, "", "top --slow -o json", 1); strings.Contains(line, "alice") {
 		t.Errorf("got %s", line)
 	}
-	var report top.Report
+	var report traffic.Report
 	testenv.Must(t, json.Unmarshal([]byte(expectRun(t, server, "", "top -o json --limit 1", 0)), &report))
 	if len(report.Slow) != 1 || !slices.Equal(report.NoSlowLog, []string{"a2"}) {
 		t.Errorf("got %+v", report)

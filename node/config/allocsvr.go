@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/allocsvr"
-	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
-	"github.com/seqsvr/seqsvr/internal/slowlog"
 )
 
 // arenaMinMB is the size of the smallest arena that can hold keys.
@@ -85,7 +85,7 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.IntVar(&c.MaxInFlight, "max-in-flight", allocsvr.DefaultMaxInFlight, "maximum waiting requests; a request with many keys counts as several")
 	fs.IntVar(&c.MaxKeysInFlight, "max-keys-in-flight", dispatch.DefaultMaxKeysInFlight, "keys of large or waiting requests at which more are refused as busy")
 	fs.IntVar(&c.MaxWatchedKeys, "max-watched-keys", allocsvr.DefaultMaxWatchedKeys, "maximum watched keys across all subscriptions")
-	fs.DurationVar(&c.SlowThreshold, "slow-threshold", slowlog.DefaultThreshold, "log the requests, and the pauses of the process, that take at least this long; 0 for none")
+	fs.DurationVar(&c.SlowThreshold, "slow-threshold", traffic.DefaultSlowThreshold, "log the requests, and the pauses of the process, that take at least this long; 0 for none")
 	fs.DurationVar(&c.StopLinger, "stop-linger", allocsvr.DefaultStopLinger, "how long a stopping node keeps redirecting callers")
 	fs.DurationVar(&c.StopTimeout, "stop-timeout", allocsvr.DefaultStopTimeout, "how long a shutdown may go on without releasing a section")
 	declareMaxMessageBytes(fs, &c.MaxMessageBytes)

@@ -12,11 +12,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/seqsvr/seqsvr/allocsvr/redis/cutover"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/redis/rediscutover"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -41,8 +41,8 @@ The Redis password is read from REDIS_PASSWORD.`,
   seqctl cutover end`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			err := withCutover(a, c, cutoverFlags{}, func(x *cutover) error { return x.report(c.Context()) })
-			if failure, ok := errors.AsType[*rediscutover.Error](err); ok && errors.As(failure, new(*net.OpError)) {
+			err := withCutover(a, c, cutoverFlags{}, func(x *cutoverCommand) error { return x.report(c.Context()) })
+			if failure, ok := errors.AsType[*cutover.Error](err); ok && errors.As(failure, new(*net.OpError)) {
 				return fmt.Errorf("%w: after a failover, run seqctl cutover start with the new address; if Redis is gone for good, see seqctl cutover end --help", err)
 			}
 			return err
@@ -60,11 +60,11 @@ const (
 	listedClientsMax = 10
 )
 
-type cutover struct {
+type cutoverCommand struct {
 	*app.App
 	access.Cutover
 	cutoverFlags
-	marks *rediscutover.Marks
+	marks *cutover.Marks
 }
 
 type cutoverFlags struct{ yes, skipUnusable bool }
@@ -75,19 +75,19 @@ func (f *cutoverFlags) declare(c *cobra.Command) {
 }
 
 // confirm asks for confirmation or, with --yes, prints the same text as a warning.
-func (x *cutover) confirm(c *cobra.Command, what string) error {
+func (x *cutoverCommand) confirm(c *cobra.Command, what string) error {
 	if x.yes {
 		fmt.Fprintf(x.Err, "warning: about to %s\n", what)
 	}
 	return x.Confirm(c, x.yes, what)
 }
 
-func openCutover(a *app.App, at access.Cutover, cl rediscutover.Cluster, flags cutoverFlags) *cutover {
+func openCutover(a *app.App, at access.Cutover, cl cutover.Cluster, flags cutoverFlags) *cutoverCommand {
 	at.Password = os.Getenv("REDIS_PASSWORD")
-	return &cutover{a, at, flags, rediscutover.Open(at, cl, cutoverConns, max(cutoverTimeout, a.Timeout))}
+	return &cutoverCommand{a, at, flags, cutover.Open(at, cl, cutoverConns, max(cutoverTimeout, a.Timeout))}
 }
 
-func withCutover(a *app.App, c *cobra.Command, flags cutoverFlags, do func(*cutover) error) error {
+func withCutover(a *app.App, c *cobra.Command, flags cutoverFlags, do func(*cutoverCommand) error) error {
 	at, err := askCutover(c.Context(), a)
 	if err != nil {
 		return err
@@ -135,7 +135,7 @@ type cutoverJSON struct {
 	Asking  []string `json:"asking"`
 	Missing []string `json:"missing"`
 	// Direct lists the Redis clients that bypass seqsvr and still connect to the old Redis server.
-	Direct []rediscutover.Other `json:"direct"`
+	Direct []cutover.Other `json:"direct"`
 	// DirectUnknown is true if Redis refused to list its clients, so Direct may be incomplete.
 	DirectUnknown bool `json:"direct_unknown,omitempty"`
 	// Starting is true until "cutover start" has finished. Requests for keys that match the pattern
@@ -149,8 +149,8 @@ type cutoverJSON struct {
 	incomplete error
 }
 
-func (x *cutover) newJSON(counts string) *cutoverJSON {
-	return &cutoverJSON{Redis: x.Addr, Pattern: x.Pattern, Counts: counts, Asking: []string{}, Missing: []string{}, Direct: []rediscutover.Other{}}
+func (x *cutoverCommand) newJSON(counts string) *cutoverJSON {
+	return &cutoverJSON{Redis: x.Addr, Pattern: x.Pattern, Counts: counts, Asking: []string{}, Missing: []string{}, Direct: []cutover.Other{}}
 }
 
 func (j *cutoverJSON) directClients() string {
@@ -160,7 +160,7 @@ func (j *cutoverJSON) directClients() string {
 	return strconv.Itoa(len(j.Direct))
 }
 
-func (x *cutover) currentState(ctx context.Context) (*cutoverJSON, error) {
+func (x *cutoverCommand) currentState(ctx context.Context) (*cutoverJSON, error) {
 	state, err := x.marks.State(ctx)
 	if err != nil {
 		return nil, err
@@ -195,7 +195,7 @@ const nodesTimeout = 20 * time.Second
 
 // The await method waits until all nodes that serve the Redis protocol have connected to the old
 // Redis server. If asking is false, it waits until all have disconnected.
-func (x *cutover) await(ctx context.Context, asking bool, but string) error {
+func (x *cutoverCommand) await(ctx context.Context, asking bool, but string) error {
 	for end := time.Now().Add(max(x.Timeout, nodesTimeout)); ; {
 		j, err := x.currentState(ctx)
 		if err != nil {
@@ -217,7 +217,7 @@ func (x *cutover) await(ctx context.Context, asking bool, but string) error {
 	}
 }
 
-func (x *cutover) report(ctx context.Context) error {
+func (x *cutoverCommand) report(ctx context.Context) error {
 	j, err := x.currentState(ctx)
 	if err != nil {
 		return err
@@ -240,7 +240,7 @@ func (x *cutover) report(ctx context.Context) error {
 		next = "the last step has not reached every key: unless it is still running, repeat seqctl cutover " + step
 	}
 	if j.Starting {
-		next = rediscutover.ErrStarting.Error()
+		next = cutover.ErrStarting.Error()
 	}
 	if len(j.Missing) > 0 {
 		next = "check why these nodes are not connected to Redis: " + strings.Join(j.Missing, ", ")

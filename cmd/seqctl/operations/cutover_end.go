@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/seqsvr/seqsvr/allocsvr/redis/cutover"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/redis/rediscutover"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -28,7 +28,7 @@ It is refused unless allocation has been switched to seqsvr and Redis is intact.
   seqctl cutover back && seqctl cutover end --abandon`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return withCutover(a, c, flags, func(x *cutover) error {
+			return withCutover(a, c, flags, func(x *cutoverCommand) error {
 				if lost {
 					return x.endLost(c)
 				}
@@ -43,11 +43,11 @@ It is refused unless allocation has been switched to seqsvr and Redis is intact.
 	return c
 }
 
-func (x *cutover) end(c *cobra.Command, abandon bool) error {
+func (x *cutoverCommand) end(c *cobra.Command, abandon bool) error {
 	ctx := c.Context()
 	j, err := x.currentState(ctx)
 	switch {
-	case errors.As(err, new(*rediscutover.Error)):
+	case errors.As(err, new(*cutover.Error)):
 		return fmt.Errorf("%w; to end without it, pass --lost", err)
 	case err != nil:
 		return err
@@ -75,7 +75,7 @@ func (x *cutover) end(c *cobra.Command, abandon bool) error {
 
 // endLost ends a cutover whose Redis server has lost data. It first copies the counters that Redis
 // still has, if Redis accepts writes.
-func (x *cutover) endLost(c *cobra.Command) error {
+func (x *cutoverCommand) endLost(c *cobra.Command) error {
 	ctx := c.Context()
 	if err := x.confirm(c, fmt.Sprintf("leave the keys %s to seqsvr permanently; %s", x.Pattern, lostWarning)); err != nil {
 		return err
@@ -89,7 +89,7 @@ func (x *cutover) endLost(c *cobra.Command) error {
 	if x.skipUnusable = true; err == nil {
 		err = x.handOverKeys(ctx)
 	}
-	if ctx.Err() != nil || err != nil && !errors.As(err, new(*rediscutover.Error)) {
+	if ctx.Err() != nil || err != nil && !errors.As(err, new(*cutover.Error)) {
 		return errors.Join(err, ctx.Err())
 	}
 	if err != nil {
@@ -98,7 +98,7 @@ func (x *cutover) endLost(c *cobra.Command) error {
 	return x.disconnect(ctx, x.newJSON("here"), err == nil)
 }
 
-func (x *cutover) disconnect(ctx context.Context, j *cutoverJSON, redisWorks bool) error {
+func (x *cutoverCommand) disconnect(ctx context.Context, j *cutoverJSON, redisWorks bool) error {
 	if _, err := app.Ask(ctx, x.App, changeOfCutover, (*rpc.AdminConn).CutoverEnd, &seqpb.CutoverEndRequest{Id: x.ID}); err != nil {
 		return err
 	}

@@ -163,7 +163,7 @@ func (s *cutoverStart) nameSpace(a *app.App, c *cobra.Command, t *client.Table) 
 	return db.Names.Name, nil
 }
 
-func (s *cutoverStart) preflight(c *cobra.Command, x *cutover, running *access.Cutover) error {
+func (s *cutoverStart) preflight(c *cobra.Command, x *cutoverCommand, running *access.Cutover) error {
 	ctx := c.Context()
 	if err := x.marks.CheckServer(ctx); err != nil || running != nil && running.Addr == x.Addr {
 		return err
@@ -191,7 +191,7 @@ func (s *cutoverStart) preflight(c *cobra.Command, x *cutover, running *access.C
 
 // inspect counts the Redis counters that match the pattern. It fails if a matching key is not a
 // counter, unless x.skipUnusable is set.
-func (x *cutover) inspect(ctx context.Context) (counters int, expiring keyList, err error) {
+func (x *cutoverCommand) inspect(ctx context.Context) (counters int, expiring keyList, err error) {
 	var unusable keyList
 	err = x.marks.Inspect(ctx, func(key string, expires bool, why error) {
 		if why != nil {
@@ -206,7 +206,7 @@ func (x *cutover) inspect(ctx context.Context) (counters int, expiring keyList, 
 	return counters, expiring, err
 }
 
-func (s *cutoverStart) checkKeys(ctx context.Context, x *cutover) error {
+func (s *cutoverStart) checkKeys(ctx context.Context, x *cutoverCommand) error {
 	counters, expiring, err := x.inspect(ctx)
 	switch {
 	case err != nil:

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/seqsvr/seqsvr/allocsvr/redis/cutover"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/redis/rediscutover"
 )
 
 func cutoverHereCommand(a *app.App) *cobra.Command {
@@ -22,7 +22,7 @@ notice nothing; those that still use the old server get errors instead of number
   seqctl cutover here --yes --output json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return withCutover(a, c, flags, func(x *cutover) error {
+			return withCutover(a, c, flags, func(x *cutoverCommand) error {
 				if err := x.prepareHere(c, lost); err != nil {
 					return err
 				}
@@ -37,7 +37,7 @@ notice nothing; those that still use the old server get errors instead of number
 
 const lostWarning = "numbers that only Redis knew may be issued again, unless you first import the counters from your database"
 
-func (x *cutover) prepareHere(c *cobra.Command, lost bool) error {
+func (x *cutoverCommand) prepareHere(c *cobra.Command, lost bool) error {
 	if lost {
 		if err := x.confirm(c, "continue in seqsvr from the highest value that Redis or seqsvr still has; "+lostWarning); err != nil {
 			return err
@@ -70,12 +70,12 @@ back: any other continues on the Redis port, but starts at 1 for a direct client
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			// Skip keys that are not counters, because they were never moved out of Redis.
-			return withCutover(a, c, cutoverFlags{skipUnusable: true}, func(x *cutover) error { return x.back(c.Context()) })
+			return withCutover(a, c, cutoverFlags{skipUnusable: true}, func(x *cutoverCommand) error { return x.back(c.Context()) })
 		},
 	}
 }
 
-func (x *cutover) back(ctx context.Context) error {
+func (x *cutoverCommand) back(ctx context.Context) error {
 	if state, err := x.marks.State(ctx); err == nil && state.Restarted {
 		fmt.Fprintf(x.Err, "warning: Redis may have restarted or failed over since seqctl cutover here; %s\n", missingKeysWarning)
 	}
@@ -87,7 +87,7 @@ const missingKeysWarning = "a key that Redis has lost or never had starts at 1 t
 
 // switchSide selects which system issues the numbers: seqsvr (true) or Redis (false). It then
 // transfers all matching keys to that system.
-func (x *cutover) switchSide(ctx context.Context, here bool) error {
+func (x *cutoverCommand) switchSide(ctx context.Context, here bool) error {
 	if err := x.await(ctx, true, "did not connect to Redis: check their logs, and run this again before switching any application"); err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (x *cutover) switchSide(ctx context.Context, here bool) error {
 
 // handOverKeys transfers all counters to the system that now issues numbers, Redis or seqsvr.
 // Without this step, each counter would be transferred on its first use.
-func (x *cutover) handOverKeys(ctx context.Context) error {
+func (x *cutoverCommand) handOverKeys(ctx context.Context) error {
 	total := uint64(0)
 	if x.Pattern == "*" {
 		total = x.marks.Total(ctx)
@@ -111,7 +111,7 @@ func (x *cutover) handOverKeys(ctx context.Context) error {
 	defer bar.End()
 	var done uint64
 	var unusable keyList
-	err := x.marks.ExchangeAll(ctx, func(page []rediscutover.Key) {
+	err := x.marks.ExchangeAll(ctx, func(page []cutover.Key) {
 		for _, k := range page {
 			if k.Err != nil {
 				unusable.add(k.Name, k.Err)

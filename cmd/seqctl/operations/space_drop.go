@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
@@ -18,7 +19,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/top"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -163,7 +163,7 @@ func (d *spaceDropping) checkUnused(ctx context.Context, name string) error {
 			}
 			if slices.Contains(rep.UsedSpaces, name) {
 				return fmt.Errorf("space %s was used in the last %v, so nothing was dropped: find its callers with "+
-					"seqctl top and stop them, or pass --force", name, 2*top.Period)
+					"seqctl top and stop them, or pass --force", name, 2*traffic.Period)
 			}
 		}
 	}

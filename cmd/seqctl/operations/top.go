@@ -9,12 +9,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
 	"github.com/seqsvr/seqsvr/internal/rpc"
-	"github.com/seqsvr/seqsvr/internal/top"
 	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -42,15 +42,15 @@ A node keeps its five slowest requests of every 10 seconds, and up to 100 for an
   watch seqctl top`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if rows < 1 || rows > top.RowsMax {
-				return cli.Usagef("--limit %d: want 1 to %d", rows, top.RowsMax)
+			if rows < 1 || rows > traffic.RowsMax {
+				return cli.Usagef("--limit %d: want 1 to %d", rows, traffic.RowsMax)
 			}
 			return a.WithClient(c.Context(), nil, func(ctx context.Context, cl *client.Client, _ []client.Key) error {
 				return showTop(ctx, a, cl.Routes(), rows, slow)
 			})
 		},
 	}
-	c.Flags().IntVar(&rows, "limit", top.DefaultRows, "rows of each list, at most "+strconv.Itoa(top.RowsMax))
+	c.Flags().IntVar(&rows, "limit", traffic.DefaultRows, "rows of each list, at most "+strconv.Itoa(traffic.RowsMax))
 	c.Flags().BoolVar(&slow, "slow", false, "list the latest slow requests and pauses")
 	return c
 }
@@ -64,19 +64,19 @@ func showTop(ctx context.Context, a *app.App, routes *client.Table, rows int, sl
 		sets = append(sets, health.FromRoutes(set))
 	}
 	withLost := slow || a.JSON() // The JSON form always has the slow requests.
-	nodes := top.FindNodes(ctx, sets, ask, withLost, outage.SetTimeout(a))
+	nodes := traffic.FindNodes(ctx, sets, ask, withLost, outage.SetTimeout(a))
 	if len(nodes.Names) == 0 {
 		return errors.New("no AllocSvr is running: see seqctl status")
 	}
 	askTop := func(ctx context.Context, addr string) (*seqpb.TopReply, error) {
 		return app.AskOnce(ctx, a, []string{addr}, a.Timeout, (*rpc.AdminConn).Top, &seqpb.TopRequest{})
 	}
-	report := top.Gather(ctx, nodes, askTop, rows)
+	report := traffic.Gather(ctx, nodes, askTop, rows)
 	if len(report.Missing) == len(nodes.Names)+len(nodes.UnknownSets) {
 		return fmt.Errorf("no node reported: %s", report.Missing[0].Cause)
 	}
 	if slow { // This view names no key, so that its output can be shared.
-		report.Keys = []top.Row{}
+		report.Keys = []traffic.Row{}
 	}
 	switch {
 	case a.AsJSON(report):
@@ -89,7 +89,7 @@ func showTop(ctx context.Context, a *app.App, routes *client.Table, rows int, sl
 }
 
 // incomplete returns an error that names the nodes whose requests the view lacks, or nil if there are none.
-func incomplete(r *top.Report, slow bool) error {
+func incomplete(r *traffic.Report, slow bool) error {
 	var reasons []string
 	if len(r.Missing) > 0 {
 		var names []string
@@ -112,9 +112,9 @@ func incomplete(r *top.Report, slow bool) error {
 	return errors.New("the lists lack the requests of " + strings.Join(reasons, "; and of "))
 }
 
-func printTop(a *app.App, r *top.Report) {
+func printTop(a *app.App, r *traffic.Report) {
 	if len(r.Users) == 0 {
-		fmt.Fprintf(&a.Out, "no requests in the last %v\n", top.Period)
+		fmt.Fprintf(&a.Out, "no requests in the last %v\n", traffic.Period)
 		return
 	}
 	keys := app.NewTable("KEY", "SPACE", ">PER SECOND", ">REFUSED", "USERS")

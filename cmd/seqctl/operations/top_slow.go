@@ -5,11 +5,11 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/top"
 )
 
-func printSlow(a *app.App, r *top.Report) {
+func printSlow(a *app.App, r *traffic.Report) {
 	if len(r.Slow) == 0 {
 		if len(r.Missing)+len(r.Lost)+len(r.NoSlowLog) == 0 {
 			fmt.Fprintln(&a.Out, "no slow requests or pauses in the last hour")

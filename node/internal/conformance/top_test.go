@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/top"
 )
 
 func (f *fixture) get(t *testing.T, u user, path string) (status int, body string) {
@@ -24,7 +24,7 @@ func (f *fixture) get(t *testing.T, u user, path string) (status int, body strin
 	return rep.StatusCode, string(text)
 }
 
-func (f *fixture) top(t *testing.T) (report top.Report) {
+func (f *fixture) top(t *testing.T) (report traffic.Report) {
 	_, body := f.get(t, admin, "/v1/top?limit=100")
 	must(t, json.Unmarshal([]byte(body), &report))
 	return report
@@ -45,7 +45,7 @@ func TestTopCountsEveryProtocolForItsUser(t *testing.T) {
 					t.Fatalf("%s: a key outside the user's prefix was served", p.name)
 				}
 				rows := f.top(t).Keys
-				i := slices.IndexFunc(rows, func(r top.Row) bool { return r.Key == keys[0] })
+				i := slices.IndexFunc(rows, func(r traffic.Row) bool { return r.Key == keys[0] })
 				if i < 0 || !slices.Equal(slices.Sorted(slices.Values(rows[i].Users)), []string{"allocate", "out-of-scope"}) ||
 					rows[i].RefusedPerSecond == 0 || rows[i].RefusedPerSecond >= rows[i].PerSecond {
 					return fmt.Errorf("%s, %s, key %s: %+v", p.name, at, keys[0], rows)
@@ -61,7 +61,7 @@ func TestTopCountsEveryProtocolForItsUser(t *testing.T) {
 		testenv.EventuallySucceeds(t, waitTimeout, func() error {
 			_, _ = p.do(t.Context(), f, call{user: reader, op: "alloc", space: "conv", keys: keys, owner: owner, arg: 1})
 			rows := f.top(t).Users
-			if !slices.ContainsFunc(rows, func(r top.Row) bool { return r.User == reader.name && r.RefusedPerSecond == r.PerSecond }) {
+			if !slices.ContainsFunc(rows, func(r traffic.Row) bool { return r.User == reader.name && r.RefusedPerSecond == r.PerSecond }) {
 				return fmt.Errorf("%s: %+v", p.name, rows)
 			}
 			return nil

@@ -13,12 +13,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/rpc"
-	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/internal/httpd"
 	"github.com/seqsvr/seqsvr/node/internal/remote"
@@ -196,9 +196,9 @@ func (a *API) readList(x *exchange, v any) error {
 	if r.ContentLength >= 0 && r.ContentLength <= bodyMax {
 		return x.readJSON(v, bodyMax)
 	}
-	x.Waits(slowlog.Queue)
+	x.Waits(traffic.Queue)
 	admitted, err := a.cfg.Pipeline.Admission().Uploads.Wait(r.Context(), x.Work(1))
-	x.Waits(slowlog.Other)
+	x.Waits(traffic.Other)
 	if err != nil {
 		return status.ErrOverloaded
 	}

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"strconv"
 
-	"github.com/seqsvr/seqsvr/internal/slowlog"
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -28,7 +28,7 @@ func (a *API) newIDs(x *exchange) (any, error) {
 	if err != nil {
 		return nil, status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "above %.40q: want an integer from 0 to 2^62", q.Above)
 	}
-	x.Waits(slowlog.Forward) // The generators take their numbers as any client does.
+	x.Waits(traffic.Forward) // The generators take their numbers as any client does.
 	return a.cfg.Ids.New(x.Context(), &seqpb.NewIdsRequest{
 		Kind: x.r.PathValue("kind"), Count: q.Count, Space: q.Space, Time: q.Time, Conversation: q.Conversation,
 		Name: q.Name, Above: above,

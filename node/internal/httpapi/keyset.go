@@ -3,7 +3,7 @@ package httpapi
 import (
 	"net/http"
 
-	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 

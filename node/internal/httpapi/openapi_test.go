@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/top"
 	"github.com/seqsvr/seqsvr/node/internal/httpapi"
 )
 
@@ -35,7 +35,7 @@ func TestOpenAPIDocumentListsEveryRoute(t *testing.T) {
 func TestOpenAPIDocumentDescribesASlowEntry(t *testing.T) {
 	var doc, entry map[string]any
 	testenv.Must(t, json.Unmarshal(httpapi.OpenAPI, &doc))
-	encoded, err := json.Marshal(top.Slow{
+	encoded, err := json.Marshal(traffic.Slow{
 		Node: "a1", Protocol: "http", Operation: "alloc", User: "app", Space: "chat", Keys: 2, Result: "ok",
 		TotalMS: 412.3, Cause: "stores", CausesMS: map[string]float64{"stores": 400, "other": 12.3},
 	})

@@ -8,9 +8,9 @@ import (
 	"net/url"
 	"strconv"
 
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/dispatch"
-	"github.com/seqsvr/seqsvr/internal/slowlog"
 )
 
 type exchange struct {
@@ -73,10 +73,10 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 
 // serverTiming returns the value of the header Server-Timing. The total is named after the product,
 // because proxies add metrics of their own.
-func serverTiming(times *slowlog.Times) string {
-	text := fmt.Appendf(nil, "seqsvr;dur=%.1f", slowlog.Milliseconds(times.Total()))
+func serverTiming(times *traffic.Times) string {
+	text := fmt.Appendf(nil, "seqsvr;dur=%.1f", traffic.Milliseconds(times.Total()))
 	for cause, d := range times.Each {
-		text = fmt.Appendf(text, ", %s;dur=%.1f", cause, slowlog.Milliseconds(d))
+		text = fmt.Appendf(text, ", %s;dur=%.1f", cause, traffic.Milliseconds(d))
 	}
 	return string(text)
 }

@@ -6,8 +6,8 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/dispatch"
 )
 
 // idText is a request ID in JSON. The string "42" and the integer 42 are the same ID.

@@ -5,17 +5,17 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/seqsvr/seqsvr/internal/top"
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // busiest serves the busiest keys, spaces and users, in lists of up to ?limit=N rows.
 func (a *API) busiest(w http.ResponseWriter, r *http.Request) error {
-	rows := top.DefaultRows
+	rows := traffic.DefaultRows
 	if text := r.URL.Query().Get("limit"); text != "" {
 		var err error
-		if rows, err = strconv.Atoi(text); err != nil || rows < 1 || rows > top.RowsMax {
-			return badRequest("limit %.40q: want 1 to %d", text, top.RowsMax)
+		if rows, err = strconv.Atoi(text); err != nil || rows < 1 || rows > traffic.RowsMax {
+			return badRequest("limit %.40q: want 1 to %d", text, traffic.RowsMax)
 		}
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
@@ -24,8 +24,8 @@ func (a *API) busiest(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return notAllocated(err)
 	}
-	nodes := top.FindNodes(ctx, setsOf(c.Routes()), a.askStatus, true, top.StoresTimeout)
-	return writeJSON(w, top.Gather(ctx, nodes, a.askTop, rows))
+	nodes := traffic.FindNodes(ctx, setsOf(c.Routes()), a.askStatus, true, traffic.StoresTimeout)
+	return writeJSON(w, traffic.Gather(ctx, nodes, a.askTop, rows))
 }
 
 func (a *API) askTop(ctx context.Context, addr string) (*seqpb.TopReply, error) {

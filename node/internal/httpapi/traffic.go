@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/top"
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -51,7 +51,7 @@ func (a *API) recentTraffic(w http.ResponseWriter, r *http.Request) error {
 func (a *API) gatherTraffic(ctx context.Context, routes *router.Table) *trafficReply {
 	now := time.Now()
 	reply := &trafficReply{TimeMS: now.UnixMilli(), WindowMS: Retention.Milliseconds(), Missing: []string{}}
-	nodes := top.FindNodes(ctx, setsOf(routes), a.askStatus, false, top.StoresTimeout)
+	nodes := traffic.FindNodes(ctx, setsOf(routes), a.askStatus, false, traffic.StoresTimeout)
 	for _, set := range nodes.UnknownSets {
 		reply.Missing = append(reply.Missing, "Set "+set)
 	}

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/top"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -34,7 +34,7 @@ type counts struct {
 // TrafficRecorder samples request metrics in the background.
 type TrafficRecorder struct {
 	// Top is the sampler for the node's requests. The Recorder tells it when a sampling period ends.
-	Top *top.Sampler
+	Top *traffic.Sampler
 
 	stop context.CancelFunc
 	done sync.WaitGroup
@@ -47,9 +47,9 @@ type TrafficRecorder struct {
 // RecordTraffic starts a Recorder that periodically samples the given functions' cumulative counters.
 func RecordTraffic(snapshot func() []dispatch.Series, work func() Work) *TrafficRecorder {
 	ctx, stop := context.WithCancel(context.Background())
-	r := &TrafficRecorder{stop: stop, Top: top.NewSampler(time.Now())}
+	r := &TrafficRecorder{stop: stop, Top: traffic.NewSampler(time.Now())}
 	r.done.Go(func() {
-		for notify.Pause(ctx, top.Period) {
+		for notify.Pause(ctx, traffic.Period) {
 			r.Top.Rotate(time.Now())
 		}
 	})

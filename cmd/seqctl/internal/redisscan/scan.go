@@ -13,9 +13,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/seqsvr/seqsvr/allocsvr/redis/cutover"
 	"github.com/seqsvr/seqsvr/cmd/internal/counterfile"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/redis/redispin"
 )
 
 // scanCount is how many keys or fields Redis examines for one reply.
@@ -59,7 +59,7 @@ func (s Source) Scan(ctx context.Context, sel Selection, visit func(counterfile.
 			}
 		}
 		c := s.dial(addr, s.Options.DB)
-		err = redispin.Do(ctx, c, func(conn *redis.Conn) error {
+		err = cutover.Pinned(ctx, c, func(conn *redis.Conn) error {
 			sc.client = conn
 			return sc.scan(ctx)
 		})
