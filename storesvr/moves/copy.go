@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/unusedkeys"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -30,7 +29,7 @@ type chunkCopy struct {
 	r       sets.Range
 	records []state.KeyedRecord
 	// unused says where a new key's counter starts in the source Set.
-	unused   unusedkeys.Start
+	unused   sets.UnusedStart
 	imported bool
 	// requestsFrom is the position at which copying the source Set's recent request IDs resumes.
 	requestsFrom uint64

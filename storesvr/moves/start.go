@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/diskroom"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/unusedkeys"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -47,7 +46,7 @@ func (svc *Service) Start(ctx context.Context, q *seqpb.SetMoveRequest) (*seqpb.
 		return nil, err
 	}
 	// A dry run only warns, because seqctl set balance counts keys with dry runs to any target.
-	unused := unusedkeys.Move{From: q.From, To: q.To, Source: unusedKeysOf(from.UnusedKeys), Target: unusedKeysOf(to.UnusedKeys)}
+	unused := sets.MoveUnused{From: q.From, To: q.To, Source: unusedKeysOf(from.UnusedKeys), Target: unusedKeysOf(to.UnusedKeys)}
 	warning, refused := checkUnusedKeys(unused, plan, spaces)
 	if refused && !q.DryRun {
 		return nil, status.Invalidf("%s", warning)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/unusedkeys"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -15,8 +14,8 @@ type unusedKeysReply interface {
 	GetExemptSpaces() []uint32
 }
 
-func unusedKeysOf(rep unusedKeysReply) unusedkeys.Start {
-	return unusedkeys.Of(rep.GetUntouched(), rep.GetExemptSpaces())
+func unusedKeysOf(rep unusedKeysReply) sets.UnusedStart {
+	return sets.UnusedStartOf(rep.GetUntouched(), rep.GetExemptSpaces())
 }
 
 // reportUnusedKeys returns the fields of an unusedKeysReply.
@@ -28,7 +27,7 @@ func reportUnusedKeys(m *state.Meta) (untouched uint64, exempt []uint32) {
 }
 
 // checkUnusedKeys checks each space of a migration. A refusal takes precedence over a warning.
-func checkUnusedKeys(move unusedkeys.Move, plan []sets.Range, spaces []terms.Space) (warning string, refused bool) {
+func checkUnusedKeys(move sets.MoveUnused, plan []sets.Range, spaces []terms.Space) (warning string, refused bool) {
 	for _, space := range spaces {
 		if !sets.OverlapAny(plan, sets.Whole(space)) {
 			continue

@@ -6,7 +6,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/unusedkeys"
 	"github.com/seqsvr/seqsvr/sets"
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -106,9 +105,9 @@ func TestMigrationNeverLowersTheStartOfUnusedKeys(t *testing.T) {
 				s.restore(c.targetMargin, c.targetExempt...)
 			}
 			r := sets.Whole(terms.DefaultSpaces()[c.chunk-1])
-			move := unusedkeys.Move{
-				Source: unusedkeys.Start{Untouched: c.sourceMargin, Exempt: c.sourceExempt},
-				Target: unusedkeys.Start{Untouched: c.targetMargin, Exempt: c.targetExempt},
+			move := sets.MoveUnused{
+				Source: sets.UnusedStart{Untouched: c.sourceMargin, Exempt: c.sourceExempt},
+				Target: sets.UnusedStart{Untouched: c.targetMargin, Exempt: c.targetExempt},
 			}
 			_, refused := move.Check(terms.DefaultSpaces()[c.chunk-1])
 			if start := move.Target.After(move.Source).In(uidSpace); refused != c.refused || start != c.wantStart {

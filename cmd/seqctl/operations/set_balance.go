@@ -16,7 +16,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/brief"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/unusedkeys"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 )
@@ -185,8 +184,8 @@ func (b *balancing) plan(ctx context.Context) (moves []balance.Move, err error) 
 // against what the earlier ones leave behind.
 func (b *balancing) rehearse(ctx context.Context, moves []balance.Move) (possible []balance.Move, err error) {
 	var warnings []string
-	received := map[string]unusedkeys.Start{}
-	startOf := func(set string, now unusedkeys.Start) unusedkeys.Start {
+	received := map[string]sets.UnusedStart{}
+	startOf := func(set string, now sets.UnusedStart) sets.UnusedStart {
 		if later, changed := received[set]; changed {
 			return later
 		}
@@ -197,9 +196,9 @@ func (b *balancing) rehearse(ctx context.Context, moves []balance.Move) (possibl
 		if err != nil {
 			return nil, err
 		}
-		unused := unusedkeys.Move{
-			From: m.From, Source: startOf(m.From, unusedkeys.Of(found.SourceUntouched, found.SourceExemptSpaces)),
-			To: m.To, Target: startOf(m.To, unusedkeys.Of(found.TargetUntouched, found.TargetExemptSpaces)),
+		unused := sets.MoveUnused{
+			From: m.From, Source: startOf(m.From, sets.UnusedStartOf(found.SourceUntouched, found.SourceExemptSpaces)),
+			To: m.To, Target: startOf(m.To, sets.UnusedStartOf(found.TargetUntouched, found.TargetExemptSpaces)),
 		}
 		space := b.spaces[slices.IndexFunc(b.spaces, func(s terms.Space) bool { return s.ID == m.Ranges[0].Space })]
 		problem, refused := unused.Check(space)

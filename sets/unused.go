@@ -1,9 +1,4 @@
-// Package unusedkeys predicts what a migration does to the keys that have no record yet. Such keys start above
-// a Set's restore margins, except in the spaces that have continued from a file of counters.
-//
-// The stores enforce these rules in storesvr/state. The first Set and seqctl use this package to explain them
-// before any key moves.
-package unusedkeys
+package sets
 
 import (
 	"fmt"
@@ -12,15 +7,21 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Start says where the unused keys of a Set start, as state.Meta does.
-type Start struct {
+// This file predicts what a migration does to the keys that have no record yet. Such keys start above
+// a Set's restore margins, except in the spaces that have continued from a file of counters.
+//
+// The stores enforce these rules in storesvr/state. The first Set and seqctl use this file to explain them
+// before any key moves.
+
+// UnusedStart says where the unused keys of a Set start, as state.Meta does.
+type UnusedStart struct {
 	Untouched terms.Seq
 	Exempt    []terms.SpaceID
 }
 
-// Of returns the Start that the fields of a reply describe.
-func Of(untouched uint64, exempt []uint32) Start {
-	s := Start{Untouched: terms.Seq(untouched)}
+// UnusedStartOf returns the Start that the fields of a reply describe.
+func UnusedStartOf(untouched uint64, exempt []uint32) UnusedStart {
+	s := UnusedStart{Untouched: terms.Seq(untouched)}
 	for _, space := range exempt {
 		s.Exempt = append(s.Exempt, terms.SpaceID(space))
 	}
@@ -28,7 +29,7 @@ func Of(untouched uint64, exempt []uint32) Start {
 }
 
 // In returns the counter value at which a new key of a space starts.
-func (s Start) In(space terms.SpaceID) terms.Seq {
+func (s UnusedStart) In(space terms.SpaceID) terms.Seq {
 	if slices.Contains(s.Exempt, space) {
 		return 0
 	}
@@ -36,7 +37,7 @@ func (s Start) In(space terms.SpaceID) terms.Seq {
 }
 
 // After returns a Set's Start once it has received any keys from a source.
-func (s Start) After(source Start) Start {
+func (s UnusedStart) After(source UnusedStart) UnusedStart {
 	if s.Untouched == 0 && len(source.Exempt) > 0 {
 		s.Exempt = source.Exempt
 	}
@@ -44,15 +45,15 @@ func (s Start) After(source Start) Start {
 	return s
 }
 
-// Move is a migration between two named Sets.
-type Move struct {
+// MoveUnused is a migration between two named Sets.
+type MoveUnused struct {
 	From, To       string
-	Source, Target Start
+	Source, Target UnusedStart
 }
 
 // Check explains what the migration does to a space that one of its Sets has recovered from a file of counters,
 // and the other with a margin. It returns "" for any other space.
-func (m Move) Check(space terms.Space) (problem string, refused bool) {
+func (m MoveUnused) Check(space terms.Space) (problem string, refused bool) {
 	switch source, target := m.Source.In(space.ID), m.Target.In(space.ID); {
 	case source > 0 && slices.Contains(m.Target.Exempt, space.ID):
 		return fmt.Sprintf("set %q cannot take keys of space %s from set %q, whose unused keys start above %d: "+
