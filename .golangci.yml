@@ -44,7 +44,7 @@ linters:
             - { pkg: github.com/seqsvr/seqsvr/storesvr$, desc: arrows point inward }
             - { pkg: github.com/seqsvr/seqsvr/allocsvr, desc: arrows point inward }
             - { pkg: github.com/seqsvr/seqsvr/client, desc: arrows point inward }
-            - { pkg: github.com/seqsvr/seqsvr/internal/rpc, desc: arrows point inward }
+            - { pkg: github.com/seqsvr/seqsvr/internal/wire/rpc, desc: arrows point inward }
             - { pkg: github.com/seqsvr/seqsvr/node, desc: arrows point inward }
         tiers:
           list-mode: lax
@@ -57,7 +57,7 @@ linters:
             - "!$test"
           deny:
             - { pkg: github.com/cloudwego/kitex, desc: tiers get connections through interfaces of their own }
-            - { pkg: github.com/seqsvr/seqsvr/internal/rpc, desc: arrows point inward }
+            - { pkg: github.com/seqsvr/seqsvr/internal/wire/rpc, desc: arrows point inward }
             - { pkg: github.com/seqsvr/seqsvr/node, desc: arrows point inward }
             - { pkg: github.com/seqsvr/seqsvr/chaos, desc: arrows point inward }
             - { pkg: github.com/seqsvr/seqsvr/client, desc: arrows point inward }
@@ -198,7 +198,7 @@ linters:
             - "**/client/*.go"
             - "**/client/clienttest/*.go"
             - "**/internal/testkit/fake/*.go"
-            - "**/internal/frames/*.go"
+            - "**/internal/wire/frames/*.go"
             - "**/internal/pack/*.go"
             - "**/internal/status/*.go"
             - "**/internal/terms/*.go"
@@ -215,10 +215,10 @@ linters:
             - "**/client/*.go"
             - "**/client/clienttest/*.go"
             - "**/internal/testkit/fake/*.go"
-            - "**/internal/frames/*.go"
+            - "**/internal/wire/frames/*.go"
             - "!$test"
           deny:
-            - { pkg: github.com/seqsvr/seqsvr/internal/rpc, desc: the SDK speaks lean frames and needs no RPC library }
+            - { pkg: github.com/seqsvr/seqsvr/internal/wire/rpc, desc: the SDK speaks lean frames and needs no RPC library }
             - { pkg: github.com/seqsvr/seqsvr/proto/gen/descriptors, desc: gRPC's reflection is for servers }
             - { pkg: github.com/seqsvr/seqsvr/storesvr, desc: the SDK knows the protocol only }
             - { pkg: github.com/seqsvr/seqsvr/allocsvr, desc: the SDK knows the protocol only }

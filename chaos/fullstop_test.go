@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/ports"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -172,7 +172,7 @@ func TestNewNodesBesideARunningOlderClusterAreRefused(t *testing.T) {
 func TestNewCombinedNodeBesideARunningOlderClusterExits(t *testing.T) {
 	oldBin, newBin, dir := olderRelease(t), testenv.Binaries(t, "seqsvr"), t.TempDir()
 	ctx := t.Context()
-	addrs, err := ports.Free(12)
+	addrs, err := nodeaddr.FreePorts(12)
 	must(t, err)
 	clients, stores, rafts, admins := addrs[:3], addrs[3:6], addrs[6:9], addrs[9:]
 	var peers []string

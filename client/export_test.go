@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
-	"github.com/seqsvr/seqsvr/internal/frames"
+	"github.com/seqsvr/seqsvr/internal/wire/frames"
 )
 
 // OpenWindows makes the windows of a Set so wide that no call waits. A window grows to twice the keys in

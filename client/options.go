@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/frames"
-	"github.com/seqsvr/seqsvr/internal/relay"
+	"github.com/seqsvr/seqsvr/internal/wire/frames"
+	"github.com/seqsvr/seqsvr/internal/wire/relay"
 )
 
 // These are the default values of the options.

@@ -3,7 +3,7 @@ package client
 import (
 	"slices"
 
-	"github.com/seqsvr/seqsvr/internal/relay"
+	"github.com/seqsvr/seqsvr/internal/wire/relay"
 )
 
 // RelayMode controls whether the client connects to each node directly, or relays its connections

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/backoff"
-	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/wire/frames"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/clock/monotonic"
-	"github.com/seqsvr/seqsvr/internal/frames"
-	"github.com/seqsvr/seqsvr/internal/tcp"
+	"github.com/seqsvr/seqsvr/internal/wire/frames"
+	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 )
 
 // The addresses given to Dial are the seeds. An operator may point them at another cluster while the old cluster

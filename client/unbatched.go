@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/clock/monotonic"
-	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/wire/frames"
 )
 
 // unbatched sends the operations of an Advance or Gaps call. They are routed and retried like all other operations,

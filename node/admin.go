@@ -8,10 +8,9 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/traffic"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
-	"github.com/seqsvr/seqsvr/internal/leaderconn"
-	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/internal/httpapi"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
@@ -38,7 +37,7 @@ type adminForwarder struct {
 	slow    *traffic.SlowLog
 	leader  func() string
 	stores  []string
-	conns   adminrpc.Forwarder
+	conns   rpc.Forwarder
 }
 
 func newAdminForwarder(as rpc.Dialer, node string, leader func() string, addrs []string) *adminForwarder {
@@ -71,7 +70,7 @@ var (
 	controlMethods  = control.NewServiceInfo().Methods
 )
 
-func remoteCall(method string, request, response any) adminrpc.Attempt {
+func remoteCall(method string, request, response any) rpc.Attempt {
 	return func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		service := c.Admin
 		if setAdminMethods[method] != nil {
@@ -91,7 +90,7 @@ func remoteCall(method string, request, response any) adminrpc.Attempt {
 
 // callStore sends a call to the stores' leader, waiting for an election if necessary. If the leader
 // rejects the call, the rejection is part of the reply and the returned error is nil.
-func (f *adminForwarder) callStore(ctx context.Context, retry adminrpc.Retry, attempt adminrpc.Attempt) error {
+func (f *adminForwarder) callStore(ctx context.Context, retry rpc.Retry, attempt rpc.Attempt) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, adminTimeout)
@@ -103,7 +102,7 @@ func (f *adminForwarder) callStore(ctx context.Context, retry adminrpc.Retry, at
 		}
 		return f.stores
 	}
-	if retry == adminrpc.Quick {
+	if retry == rpc.Quick {
 		attempt = leaderconn.Within(statusTimeout, attempt)
 	}
 	err := f.conns.Do(ctx, addrs, retry.Safe(), nil, attempt)
@@ -117,7 +116,7 @@ func (f *adminForwarder) callStore(ctx context.Context, retry adminrpc.Retry, at
 
 // Call forwards any unary admin RPC to the leader.
 func (f *adminForwarder) Call(ctx context.Context, method string, request, response any) error {
-	return f.callStore(ctx, adminrpc.RetryOf(request.(args).GetFirstArgument()), remoteCall(method, request, response))
+	return f.callStore(ctx, rpc.RetryOf(request.(args).GetFirstArgument()), remoteCall(method, request, response))
 }
 
 // Status answers requests for traffic samples locally, and forwards all others.
@@ -175,7 +174,7 @@ func (f *adminForwarder) Backup(q *seqpb.BackupRequest, stream seqpb.Admin_Backu
 func forwardStream[Q, T any](ctx context.Context, f *adminForwarder, open func(*rpc.AdminConn, context.Context, Q) (*rpc.Watch[T], error), q Q, send func(*T) error) error {
 	var begun bool
 	var streamErr error
-	relay := adminrpc.Stream(open, q, func(m *T) error {
+	relay := rpc.ForwardStream(open, q, func(m *T) error {
 		if !begun && leaderconn.Transient(any(m).(leaderconn.Reply).GetRefusal()) {
 			return nil
 		}
@@ -183,7 +182,7 @@ func forwardStream[Q, T any](ctx context.Context, f *adminForwarder, open func(*
 		return send(m)
 	})
 	// Use the caller's context, because the stream must outlive the timeout of a single attempt.
-	err := f.callStore(ctx, adminrpc.RetryOf(q), func(_ context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
+	err := f.callStore(ctx, rpc.RetryOf(q), func(_ context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		r, err := relay(ctx, c)
 		if begun {
 			streamErr = err

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/tcp"
+	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 )
 
 // This file checks that the nodes' advertised Redis ports accept connections. A node can hold

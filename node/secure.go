@@ -4,7 +4,7 @@ import (
 	"crypto/tls"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 )
 
 func dialerOf(own *certs.Own) rpc.Dialer {

@@ -3,7 +3,7 @@ package node
 import (
 	"sync/atomic"
 
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 )
@@ -13,7 +13,7 @@ import (
 type storeAdmin struct {
 	*admin.Service
 	id       string
-	conns    adminrpc.Forwarder
+	conns    rpc.Forwarder
 	node     *storesvr.Node
 	stopping atomic.Bool
 }

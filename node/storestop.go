@@ -6,10 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/watchdog"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -77,7 +76,7 @@ func (s *Store) askRelease(ctx context.Context) (*seqpb.RebalanceReply, error) {
 	q := &seqpb.RebalanceRequest{DryRun: true, ReleaseAll: true}
 	reply, err := s.Admin().Rebalance(ctx, q)
 	if leader := reply.GetRefusal().GetLeader(); leader != "" {
-		err = s.admin.conns.Once(ctx, []string{leader}, true, adminrpc.Unary(&reply, (*rpc.AdminConn).Rebalance, q))
+		err = s.admin.conns.Once(ctx, []string{leader}, true, rpc.ForwardUnary(&reply, (*rpc.AdminConn).Rebalance, q))
 	}
 	return reply, err
 }

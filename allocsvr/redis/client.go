@@ -6,9 +6,9 @@ import (
 	"net"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/wire/connlimit"
 )
 
 // client is the per-connection state that command handlers use. Only one goroutine uses it at a

@@ -14,10 +14,10 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/wire/connlimit"
 )
 
 // Node is the ID and the Redis address of one node.

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/tcp"
+	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 )
 
 // socket is an accepted connection, below TLS if the port has it. It adds reads that do not wait,

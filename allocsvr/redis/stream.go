@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/tcp"
+	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 )
 
 // stream serves one connection on its own goroutine.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/testkit/fake"
+	"github.com/seqsvr/seqsvr/internal/wire/frames"
 )
 
 // port is the server side of one fake node.

@@ -8,11 +8,10 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -28,7 +27,7 @@ func addExactSpace(ctx context.Context, stores []string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	q := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: exactSpace.Name, Kind: exactSpace.Kind.String(), Exact: true}}
-	return putSpace(ctx, stores, exactSpace.Name, adminrpc.Unary(new(*seqpb.SpaceAddReply), (*rpc.AdminConn).SpaceAdd, q))
+	return putSpace(ctx, stores, exactSpace.Name, rpc.ForwardUnary(new(*seqpb.SpaceAddReply), (*rpc.AdminConn).SpaceAdd, q))
 }
 
 // switchSpaces toggles exact mode on the default spaces until ctx is done. It runs concurrently
@@ -39,13 +38,13 @@ func switchSpaces(ctx context.Context, stores []string, seed uint64, rec *histor
 		s, start := &spaces[rng.IntN(len(spaces))], rec.Stamp()
 		s.Exact = !s.Exact
 		q := &seqpb.SpaceSetRequest{Space: &seqpb.Space{Name: s.Name, Exact: s.Exact}, Setting: status.SettingExact}
-		if putSpace(ctx, stores, s.Name, adminrpc.Unary(new(*seqpb.SpaceSetReply), (*rpc.AdminConn).SpaceSet, q)) == nil {
+		if putSpace(ctx, stores, s.Name, rpc.ForwardUnary(new(*seqpb.SpaceSetReply), (*rpc.AdminConn).SpaceSet, q)) == nil {
 			rec.Add(history.Fault{Name: switchFault, Node: s.Name, Start: start, End: rec.Stamp(), Planned: true})
 		}
 	}
 }
 
-func putSpace(ctx context.Context, stores []string, space string, call adminrpc.Attempt) error {
+func putSpace(ctx context.Context, stores []string, space string, call rpc.Attempt) error {
 	try := func(addr string) error {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()

@@ -12,10 +12,9 @@ import (
 
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
-	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -275,7 +274,7 @@ func TestSlowNodeThatAnswersKeepsTheCallForTheWholeTimeout(t *testing.T) {
 	defer cancel()
 	a := patientApp(t, endlessPatience, slow.addr, other.addr)
 	var reply *seqpb.EventsReply
-	err := a.At(t.Context(), ctx, a.Servers, app.Question, adminrpc.Unary(&reply, (*rpc.AdminConn).Events, &seqpb.EventsRequest{}))
+	err := a.At(t.Context(), ctx, a.Servers, app.Question, rpc.ForwardUnary(&reply, (*rpc.AdminConn).Events, &seqpb.EventsRequest{}))
 	if err == nil || !strings.Contains(err.Error(), "no answer from "+slow.addr+" in time") || wasAsked[*seqpb.EventsRequest](other) {
 		t.Errorf("the call has left the slow node: %v", err)
 	}

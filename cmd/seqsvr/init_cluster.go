@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/adminenv"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/nodeaddr"
+	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 	"github.com/seqsvr/seqsvr/node/config"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/deploy"
 	"github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/internal/nodeaddr"
+	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 )
 
 // prometheusDir is the folder for Prometheus, inside adminDir.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/tcp"
+	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 )
 
 var errClientLeft = errors.New("the client left before its handshake")

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/tcp"
+	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 )
 
 // Reading a small request costs as much as serving it, and comes before its turn. With hundreds of busy

@@ -11,9 +11,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/connlimit"
-	"github.com/seqsvr/seqsvr/internal/tcp"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/internal/wire/connlimit"
+	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 )
 
 func TestListenerPacesReadsAndLosesNoInput(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/internal/ports"
+	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 )
 
 // info holds a cluster directory's file lock and saved metadata.
@@ -115,10 +115,10 @@ func (i *info) addr(name string) string {
 	i.mu.Lock()
 	last := i.data.Addrs[name]
 	i.mu.Unlock()
-	if last != "" && ports.IsFree(last) {
+	if last != "" && nodeaddr.IsFreePort(last) {
 		return last
 	}
-	if addrs, err := ports.Free(1); err == nil {
+	if addrs, err := nodeaddr.FreePorts(1); err == nil {
 		return addrs[0]
 	}
 	return "127.0.0.1:0"

@@ -13,9 +13,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/rpc/rpctest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc/rpctest"
 )
 
 func TestMain(m *testing.M) {

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/ports"
-	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -227,7 +227,7 @@ func (p *Processes) newAlloc(id, set string) (*Process, error) {
 }
 
 func (p *Processes) addrsFor(m *Process) ([]string, error) {
-	addrs, err := ports.Free(3)
+	addrs, err := nodeaddr.FreePorts(3)
 	if err != nil || p.opts.Host == nil {
 		return addrs, err
 	}

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/internal/wire/frames"
 )
 
 func TestSilentClientsDoNotFailAStop(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/seqsvr/seqsvr/internal/nodeaddr"
+	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 )
 
 func (c *Combined) declareAddresses(fs *pflag.FlagSet) {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/cgroup"
-	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/storemem"
+	"github.com/seqsvr/seqsvr/internal/wire/connlimit"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/leaderconn"
+	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"

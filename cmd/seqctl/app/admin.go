@@ -10,9 +10,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/limits"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
-	"github.com/seqsvr/seqsvr/internal/leaderconn"
-	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -45,8 +44,8 @@ type refusable interface{ GetRefusal() *seqpb.Refusal }
 
 // Ask sends a unary admin request to the leader and returns the reply.
 func Ask[Q any, R refusable](ctx context.Context, a *App, how AdminCall, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
-	how.Repeatable = adminrpc.RetryOf(q).Safe()
-	err = a.Admin(ctx, how, adminrpc.Unary(&r, call, q))
+	how.Repeatable = rpc.RetryOf(q).Safe()
+	err = a.Admin(ctx, how, rpc.ForwardUnary(&r, call, q))
 	return r, err
 }
 
@@ -65,7 +64,7 @@ func AskOnce[Q any, R refusable](ctx context.Context, a *App, addrs []string, wi
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	err = f.Once(ctx, addrs, adminrpc.RetryOf(q).Safe(), untilLate(adminrpc.Unary(&r, call, q)))
+	err = f.Once(ctx, addrs, rpc.RetryOf(q).Safe(), untilLate(rpc.ForwardUnary(&r, call, q)))
 	return r, a.explain(err, AdminCall{})
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/limits"
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/relay"
+	"github.com/seqsvr/seqsvr/internal/wire/relay"
 )
 
 // setUpRelay lets connections to unreachable nodes be relayed through the --server nodes.

@@ -8,8 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
-	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -28,7 +27,7 @@ If it is interrupted, the drain continues; run it again to follow the progress.`
 		RunE: func(c *cobra.Command, args []string) error {
 			d := &drain{App: a, node: args[0], request: &seqpb.DrainRequest{Node: args[0]}}
 			err := atSetOf(c.Context(), a, d.node, app.AdminCall{
-				Lasts: true, Repeatable: adminrpc.RetryOf(d.request).Safe(), Heard: func() time.Time { return d.heardAt },
+				Lasts: true, Repeatable: rpc.RetryOf(d.request).Safe(), Heard: func() time.Time { return d.heardAt },
 				Interrupted: fmt.Sprintf("the drain of %s continues in the cluster if it has begun: follow it with seqctl drain %s, or stop it with seqctl undrain %s", d.node, d.node, d.node),
 			}, d.follow)
 			if err != nil {
@@ -69,7 +68,7 @@ func (d *drain) follow(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal
 	var refusal *seqpb.Refusal
 	var err error
 	messages := make(chan *seqpb.DrainProgress)
-	receive := adminrpc.Stream((*rpc.AdminConn).Drain, d.request, func(m *seqpb.DrainProgress) error { messages <- m; return nil })
+	receive := rpc.ForwardStream((*rpc.AdminConn).Drain, d.request, func(m *seqpb.DrainProgress) error { messages <- m; return nil })
 	go func() {
 		defer close(messages)
 		refusal, err = receive(ctx, conn)
@@ -112,8 +111,8 @@ func UndrainCommand(a *app.App) *cobra.Command {
 		Args: app.OneNode,
 		RunE: func(c *cobra.Command, args []string) error {
 			q := &seqpb.DrainRequest{Node: args[0]}
-			undrain := adminrpc.Unary(new(*seqpb.UndrainReply), (*rpc.AdminConn).Undrain, q)
-			if err := atSetOf(c.Context(), a, args[0], app.AdminCall{Repeatable: adminrpc.RetryOf(q).Safe()}, undrain); err != nil {
+			undrain := rpc.ForwardUnary(new(*seqpb.UndrainReply), (*rpc.AdminConn).Undrain, q)
+			if err := atSetOf(c.Context(), a, args[0], app.AdminCall{Repeatable: rpc.RetryOf(q).Safe()}, undrain); err != nil {
 				return err
 			}
 			if !a.AsJSON(answers.Undrained{Node: args[0]}) {

@@ -10,11 +10,10 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/brief"
-	"github.com/seqsvr/seqsvr/internal/leaderconn"
-	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/router"
 )
@@ -75,11 +74,11 @@ func askEach[Q any, R leaderconn.Reply](ctx context.Context, a *app.App, all []*
 ) error {
 	limited, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
-	how := app.AdminCall{Repeatable: adminrpc.RetryOf(q).Safe(), See: "seqctl status"}
+	how := app.AdminCall{Repeatable: rpc.RetryOf(q).Safe(), See: "seqctl status"}
 	replies, failures := make([]R, len(all)), make([]error, len(all))
 	var asked sync.WaitGroup
 	for i, s := range all {
-		asked.Go(func() { failures[i] = a.At(ctx, limited, s.Stores, how, adminrpc.Unary(&replies[i], call, q)) })
+		asked.Go(func() { failures[i] = a.At(ctx, limited, s.Stores, how, rpc.ForwardUnary(&replies[i], call, q)) })
 	}
 	asked.Wait()
 	for i, s := range all {

@@ -11,9 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
-	"github.com/seqsvr/seqsvr/internal/leaderconn"
-	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -191,7 +190,7 @@ func removeAlloc(ctx context.Context, a *app.App, node string) error {
 	if err != nil {
 		return err
 	}
-	remove := leaderconn.Within(a.Timeout, adminrpc.Unary(new(*seqpb.UndrainReply), (*rpc.AdminConn).Undrain, &seqpb.DrainRequest{Node: node, Remove: true}))
+	remove := leaderconn.Within(a.Timeout, rpc.ForwardUnary(new(*seqpb.UndrainReply), (*rpc.AdminConn).Undrain, &seqpb.DrainRequest{Node: node, Remove: true}))
 	for i := range j.Sets {
 		if !slices.ContainsFunc(j.Sets[i].Lost, func(n answers.LostAlloc) bool { return n.ID == node }) {
 			continue

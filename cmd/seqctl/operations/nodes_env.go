@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/adminenv"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
-	"github.com/seqsvr/seqsvr/internal/nodeaddr"
+	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )

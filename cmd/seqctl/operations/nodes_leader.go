@@ -10,8 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
-	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -54,7 +53,7 @@ func moveLeader(ctx context.Context, a *app.App, node string) error {
 		return errNoSuchNode(j, node, fmt.Errorf("there is no store %q: see seqctl nodes", node))
 	}
 	var rep *seqpb.MoveLeaderReply
-	move := adminrpc.Unary(&rep, (*rpc.AdminConn).MoveLeader, &seqpb.MoveLeaderRequest{Store: node})
+	move := rpc.ForwardUnary(&rep, (*rpc.AdminConn).MoveLeader, &seqpb.MoveLeaderRequest{Store: node})
 	if err := atLeaderOf(ctx, a, j, &j.Sets[i], move); err != nil {
 		return err
 	}

@@ -10,10 +10,9 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
-	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -78,7 +77,7 @@ func removeNode(ctx context.Context, a *app.App, node string) error {
 }
 
 func removeStoreOf(ctx context.Context, a *app.App, j *allsets.View, set int, node string) error {
-	remove := leaderconn.Within(a.Timeout, adminrpc.Unary(new(*seqpb.StoreChangeReply), (*rpc.AdminConn).RemoveStore, &seqpb.RemoveStoreRequest{Id: node}))
+	remove := leaderconn.Within(a.Timeout, rpc.ForwardUnary(new(*seqpb.StoreChangeReply), (*rpc.AdminConn).RemoveStore, &seqpb.RemoveStoreRequest{Id: node}))
 	if len(j.Sets) == 1 { // The server forwards the call, so seqctl need not reach the stores.
 		return a.Admin(ctx, app.AdminCall{Interrupted: "the change may still complete: see seqctl nodes"}, remove)
 	}

@@ -7,8 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
-	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -57,6 +56,6 @@ costs callers about half a second of throughput.`,
 
 func restart(ctx context.Context, a *app.App, node string) (rep *seqpb.RestartReply, err error) {
 	how := app.AdminCall{Lasts: true, Interrupted: fmt.Sprintf("%s may still restart: see seqctl nodes", node)}
-	err = atSetOf(ctx, a, node, how, adminrpc.Unary(&rep, (*rpc.AdminConn).Restart, &seqpb.RestartRequest{Node: node}))
+	err = atSetOf(ctx, a, node, how, rpc.ForwardUnary(&rep, (*rpc.AdminConn).Restart, &seqpb.RestartRequest{Node: node}))
 	return rep, err
 }

@@ -12,10 +12,9 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/brief"
-	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
@@ -152,7 +151,7 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 // reopenSet puts a closed Set back into service. The Set's leader first waits for existing leases
 // to expire.
 func reopenSet(ctx context.Context, a *app.App, s *answers.Set, q *seqpb.ReopenSetRequest) (rep *seqpb.ReopenSetReply, err error) {
-	err = operations.AtSet(ctx, a, s, adminrpc.Unary(&rep, (*rpc.AdminConn).ReopenSet, q))
+	err = operations.AtSet(ctx, a, s, rpc.ForwardUnary(&rep, (*rpc.AdminConn).ReopenSet, q))
 	if err != nil {
 		return nil, err
 	}

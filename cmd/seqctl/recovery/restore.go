@@ -17,11 +17,10 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/redisport"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/brief"
-	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
@@ -319,7 +318,7 @@ func (r *restoring) closeAll(ctx context.Context) error {
 	for i := range r.sets {
 		s := &r.sets[i]
 		q := &seqpb.CloseSetRequest{Reason: closedForRestore}
-		err := operations.AtSet(ctx, r.App, s, adminrpc.Unary(new(*seqpb.CloseSetReply), (*rpc.AdminConn).CloseSet, q))
+		err := operations.AtSet(ctx, r.App, s, rpc.ForwardUnary(new(*seqpb.CloseSetReply), (*rpc.AdminConn).CloseSet, q))
 		if err != nil {
 			return r.incomplete(ctx, fmt.Errorf("set %s may not have been closed: %w", s.Name, err))
 		}

@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/ports"
+	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 )
 
 // Quick reports whether this run is the quick suite, in which a test may do less. That is the default.
@@ -51,7 +51,7 @@ func Must(t testing.TB, err error) {
 // A test that keeps its listener open can use port 0 instead.
 func FreeAddr(t testing.TB) string {
 	t.Helper()
-	addrs, err := ports.Free(1)
+	addrs, err := nodeaddr.FreePorts(1)
 	Must(t, err)
 	return addrs[0]
 }

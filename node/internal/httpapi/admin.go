@@ -7,10 +7,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
-	"github.com/seqsvr/seqsvr/internal/leaderconn"
-	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -25,10 +24,10 @@ type nodeRequest struct {
 
 // admin sends a call to the leader of the named Set, by default this node's Set. A request to drain
 // an AllocSvr of another Set is retried at that Set's leader.
-func (a *API) admin(ctx context.Context, set string, q any, attempt adminrpc.Attempt) error {
+func (a *API) admin(ctx context.Context, set string, q any, attempt rpc.Attempt) error {
 	f := leaderconn.New(a.cfg.Dialer.Admin)
 	defer f.Close()
-	safe := adminrpc.RetryOf(q).Safe()
+	safe := rpc.RetryOf(q).Safe()
 	other, err := a.otherSet(ctx, set)
 	if err != nil {
 		return err
@@ -55,7 +54,7 @@ func (a *API) admin(ctx context.Context, set string, q any, attempt adminrpc.Att
 func callAdmin[Q any, R leaderconn.Reply](ctx context.Context, a *API, set string, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err = a.admin(ctx, set, q, adminrpc.Unary(&r, call, q))
+	err = a.admin(ctx, set, q, rpc.ForwardUnary(&r, call, q))
 	return r, err
 }
 
@@ -114,7 +113,7 @@ func (a *API) drain(w http.ResponseWriter, r *http.Request) error {
 	defer cancel()
 	q := &seqpb.DrainRequest{Node: node}
 	var last *seqpb.DrainProgress
-	err = a.admin(ctx, "", q, adminrpc.Stream((*rpc.AdminConn).Drain, q, func(p *seqpb.DrainProgress) error {
+	err = a.admin(ctx, "", q, rpc.ForwardStream((*rpc.AdminConn).Drain, q, func(p *seqpb.DrainProgress) error {
 		last = p
 		return nil
 	}))

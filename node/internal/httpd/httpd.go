@@ -24,8 +24,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/connlimit"
-	"github.com/seqsvr/seqsvr/internal/tcp"
+	"github.com/seqsvr/seqsvr/internal/wire/connlimit"
+	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 )
 
 // Config configures a Server.

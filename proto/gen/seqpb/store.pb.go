@@ -1333,7 +1333,7 @@ func (x *Refusal) GetLeader() string {
 }
 
 // ExecuteRequest asks the leader to commit a batch of an AllocSvr's commands. It travels on the stream of
-// internal/commitstream. The batch and its outcome are in the encoding of storesvr/state.
+// internal/wire/commitstream. The batch and its outcome are in the encoding of storesvr/state.
 type ExecuteRequest struct {
 	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
 	Batch     []byte `protobuf:"bytes,2,opt,name=batch" json:"batch,omitempty"`

@@ -13,9 +13,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/tcp"
+	"github.com/seqsvr/seqsvr/internal/wire/connlimit"
+	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/zaplog"
 )
 

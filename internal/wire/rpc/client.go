@@ -1,0 +1,276 @@
+package rpc
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	kitex "github.com/cloudwego/kitex/client"
+	"github.com/cloudwego/kitex/pkg/discovery"
+	"github.com/cloudwego/kitex/pkg/proxy"
+	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2"
+	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/metadata"
+	"github.com/cloudwego/kitex/pkg/rpcinfo"
+	"github.com/cloudwego/kitex/pkg/rpcinfo/remoteinfo"
+	"github.com/cloudwego/kitex/pkg/serviceinfo"
+	kitextransport "github.com/cloudwego/kitex/transport"
+
+	"github.com/seqsvr/seqsvr/internal/wire/relay"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+const connectTimeout = time.Second
+
+// link is a connection pool for one server address. All RPC services share it.
+type link struct {
+	addr    string
+	conns   conns
+	opts    []kitex.Option
+	token   func() string
+	cluster ClusterPin
+
+	base   context.Context
+	cancel context.CancelFunc
+	mu     sync.Mutex
+	closed bool
+	// Keep the Kitex clients referenced until Close. Garbage-collecting any of them would close the
+	// shared connection pool while it is still in use.
+	clients []kitex.Client
+	calls   sync.WaitGroup
+}
+
+var errLinkClosed = errors.New("the connection was closed by this process")
+
+// Dialer creates clients for nodes. A connection is opened by the first call. The zero value uses
+// neither TLS nor a login.
+type Dialer struct {
+	// TLS secures the connections if it is not nil.
+	TLS *tls.Config
+	// Token returns the token to send with each call. If it is nil or returns "", the token in the
+	// call's context is used.
+	Token func() string
+	// Cluster, if not nil, supplies the expected cluster ID, so that nodes of other clusters reject
+	// the calls.
+	Cluster ClusterPin
+	// Relay tunnels to nodes that cannot be dialed directly. If it is nil, no tunnels are used.
+	Relay *relay.Dialer
+}
+
+// connect creates a connection pool and a client for one service. If admin is true, the pool asks
+// the node at addr for its admin port and connects there.
+func connect(d Dialer, addr string, admin bool, service *serviceinfo.ServiceInfo) (*link, kitex.Client, error) {
+	l, err := d.link(addr, admin)
+	if err != nil {
+		return nil, nil, err
+	}
+	c, err := l.carry(service)
+	return l, c, err
+}
+
+func (d Dialer) link(addr string, admin bool) (*link, error) {
+	if _, _, err := net.SplitHostPort(addr); err != nil {
+		return nil, &Error{Method: "dial", Addr: addr, Code: seqpb.Code_CODE_INVALID_ARGUMENT, NotSent: true, Text: err.Error(), err: err}
+	}
+	l := &link{addr: addr, conns: conns{tls: d.TLS, relay: d.Relay, admin: admin}, token: d.Token, cluster: d.Cluster}
+	l.base, l.cancel = context.WithCancel(context.Background())
+	l.opts = []kitex.Option{
+		kitex.WithDestService("seqsvr"),
+		// By default, Kitex uses gRPC only for services that have streaming methods.
+		kitex.WithTransportProtocol(kitextransport.GRPC),
+		kitex.WithProxy(fixedAddr{discovery.NewInstance("tcp", addr, discovery.DefaultWeight, nil)}),
+		kitex.WithDialer(&l.conns),
+		kitex.WithConnectTimeout(d.Relay.Limits().Extend(connectTimeout)),
+		kitex.WithErrorHandler(func(_ context.Context, err error) error { return err }),
+	}
+	return l, nil
+}
+
+// Close cancels the streams, waits for the calls in flight to finish or time out, and closes the
+// connection.
+func (l *link) Close() error {
+	l.mu.Lock()
+	first := !l.closed
+	l.closed = true
+	l.mu.Unlock()
+	l.cancel()
+	l.calls.Wait()
+	if !first {
+		return nil
+	}
+	defer l.conns.close()
+	l.mu.Lock()
+	l.clients = nil
+	l.mu.Unlock()
+	return nil
+}
+
+func (l *link) begin(method string) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
+		return &Error{Method: method, Addr: l.addr, Code: seqpb.Code_CODE_UNAVAILABLE, NotSent: true, Text: errLinkClosed.Error(), err: errLinkClosed}
+	}
+	l.calls.Add(1)
+	return nil
+}
+
+type carrier struct {
+	*link
+	kitexClient
+}
+
+type kitexClient interface {
+	kitex.Client
+	kitex.Streaming
+}
+
+func (l *link) carry(service *serviceinfo.ServiceInfo) (kitex.Client, error) {
+	c, err := kitex.NewClient(service, l.opts...)
+	if err != nil {
+		return nil, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.clients = append(l.clients, c)
+	return carrier{l, c.(kitexClient)}, nil
+}
+
+// Call makes a unary call.
+func (c carrier) Call(ctx context.Context, method string, request, response any) error {
+	if err := c.begin(method); err != nil {
+		return err
+	}
+	defer c.calls.Done()
+	var header metadata.MD
+	pin := c.unsetPin()
+	if pin != nil {
+		ctx = nphttp2.GRPCHeader(ctx, &header)
+	}
+	err := c.kitexClient.Call(c.withCredentials(ctx), method, request, response)
+	if err == nil && pin != nil {
+		pin.Learn(clusterOf(header))
+	}
+	return classify(method, c.addr, err, errorOf(ctx))
+}
+
+// errorOf is like ctx.Err, but does not wait for the context's timer. The server has the deadline too,
+// and on a busy machine its error can arrive first.
+func errorOf(ctx context.Context) error {
+	if deadline, ok := ctx.Deadline(); ok && ctx.Err() == nil && !time.Now().Before(deadline) {
+		return context.DeadlineExceeded
+	}
+	return ctx.Err()
+}
+
+// openStream opens a stream that ends when ctx ends, the connection is closed, or the caller
+// cancels it.
+func openStream[S any](ctx context.Context, l *link, method string, open func(context.Context) (S, error)) (S, *lifetime, error) {
+	var none S
+	if err := l.begin(method); err != nil {
+		return none, nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	unhook := context.AfterFunc(l.base, cancel)
+	s, err := open(l.withCredentials(ctx))
+	if err != nil {
+		defer l.calls.Done()
+		unhook()
+		err = classify(method, l.addr, err, errorOf(ctx))
+		cancel()
+		return none, nil, err
+	}
+	return s, &lifetime{link: l, method: method, ctx: ctx, cancel: func() { unhook(); cancel() }}, nil
+}
+
+type lifetime struct {
+	*link
+	method string
+	ctx    context.Context
+	cancel context.CancelFunc
+	// recving serializes receives, because Kitex allows only one at a time.
+	recving sync.Mutex
+}
+
+// resetWhenDone keeps receiving from a stream after its context is canceled. That makes Kitex reset
+// the stream at once; otherwise the server would learn of it only seconds later.
+func (f *lifetime) resetWhenDone(recv func() error) {
+	context.AfterFunc(f.ctx, func() {
+		defer f.calls.Done()
+		f.recving.Lock()
+		defer f.recving.Unlock()
+		for recv() == nil {
+		}
+	})
+}
+
+func (f *lifetime) receive(recv func() error) error {
+	f.recving.Lock()
+	defer f.recving.Unlock()
+	err := recv()
+	if err == nil {
+		return nil
+	}
+	ctxErr := errorOf(f.ctx)
+	f.cancel()
+	if errors.Is(err, io.EOF) {
+		return err
+	}
+	return classify(f.method, f.addr, err, ctxErr)
+}
+
+// Watch is a server stream. Recv returns io.EOF when the server ends it normally.
+type Watch[T any] struct {
+	life *lifetime
+	recv func() (*T, error)
+}
+
+type serverStream[T any] interface {
+	Recv() (*T, error)
+	Header() (metadata.MD, error)
+}
+
+// watch opens a server stream. It lasts until ctx ends, or the stream or its connection is closed.
+func watch[Q, T any, S serverStream[T]](ctx context.Context, l *link, method string, open func(context.Context, Q) (S, error), q Q) (*Watch[T], error) {
+	s, life, err := openStream(ctx, l, method, func(ctx context.Context) (S, error) { return open(ctx, q) })
+	if err != nil {
+		return nil, err
+	}
+	life.resetWhenDone(func() error { _, err := s.Recv(); return err })
+	return &Watch[T]{life: life, recv: func() (*T, error) {
+		m, err := s.Recv()
+		if pin := l.unsetPin(); pin != nil && err == nil {
+			header, _ := s.Header() // does not block, because the header precedes the first message
+			pin.Learn(clusterOf(header))
+		}
+		return m, err
+	}}, nil
+}
+
+// Recv waits for the next message. After an error the stream is over.
+func (w *Watch[T]) Recv() (m *T, err error) {
+	err = w.life.receive(func() error { m, err = w.recv(); return err })
+	if err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// Close ends the stream; a waiting Recv returns.
+func (w *Watch[T]) Close() error {
+	w.life.cancel()
+	return nil
+}
+
+// fixedAddr makes Kitex dial one address, without the overhead of a resolver and a load balancer.
+type fixedAddr struct{ instance discovery.Instance }
+
+func (fixedAddr) Configure(*proxy.Config) error { return nil }
+
+func (f fixedAddr) ResolveProxyInstance(ctx context.Context) error {
+	remoteinfo.AsRemoteInfo(rpcinfo.GetRPCInfo(ctx).To()).SetInstance(f.instance)
+	return nil
+}
