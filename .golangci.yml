@@ -79,7 +79,7 @@ linters:
             - "!**/internal/testkit/backuptest/*.go" # shared by the tests of the stores and of the tools
             - "!**/storesvr/recovery/*.go" # shared by seqsvr recover and the simulator
             - "!**/internal/brief/*.go" # shared by the commands and the HTTP API
-            - "!**/internal/missingranges/*.go" # shared by seqctl and the HTTP API
+            - "!**/internal/health/*.go" # shared by seqctl and the HTTP API
             - "!$test"
           allow:
             - github.com/seqsvr/seqsvr/internal

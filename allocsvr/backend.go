@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/allocsvr/traffic"
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -267,7 +267,7 @@ func (b backend) Advance(r *dispatch.Request) error {
 			asks = append(asks, Advance{Key: it.Key, To: it.To, IfNone: it.IfNone, Issued: it.Issued})
 		}
 	}
-	if len(asks) < bulk.AdvanceKeys {
+	if len(asks) < admission.AdvanceKeys {
 		served := func(k terms.Key) bool { return sv.Serves(k) || sv.ServesExact(k) }
 		if err := awaitPending(r, served); err != nil {
 			return err

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -46,7 +46,7 @@ func TestBulkWorkShrinksWhileCallersWait(t *testing.T) {
 					t.Errorf("only %d of %d keys were written", done, keys)
 				}
 				for _, b := range r.store.Executed()[batches:] {
-					if len(b.Ops) > bulk.BusyKeys+128 { // An eviction completes its page.
+					if len(b.Ops) > admission.BusyKeys+128 { // An eviction completes its page.
 						t.Errorf("a batch has %d operations", len(b.Ops))
 					}
 				}
@@ -62,7 +62,7 @@ func TestImportThatWaitsForAMigrationHoldsUpNoOther(t *testing.T) {
 		settle()
 		a.take(t, uid(1<<30), 1)
 		advance := func(first uint64, timeout time.Duration) error {
-			asks := make([]Advance, bulk.BusyKeys)
+			asks := make([]Advance, admission.BusyKeys)
 			for i := range asks {
 				asks[i] = Advance{Key: uid(first + uint64(i)), To: 50}
 			}

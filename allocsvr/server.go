@@ -24,7 +24,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/watchdog"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
 )
@@ -207,10 +206,10 @@ func (s *Server) Stop(ctx context.Context) error {
 		// This process never served, so keep whatever the previous process left in the arena.
 		return s.shutdown(false)
 	}
-	ctx, cancel := watchdog.WithTimeout(ctx, s.cfg.StopTimeout)
+	ctx, cancel := notify.WithWatchdog(ctx, s.cfg.StopTimeout)
 	defer cancel()
 	s.stopping.Store(&ctx)
-	go watchdog.Follow(ctx, s.sectionCounters.Released.Load)
+	go notify.FollowWatchdog(ctx, s.sectionCounters.Released.Load)
 	s.session.Leave("stop")
 	select {
 	case <-s.ended:
@@ -231,7 +230,7 @@ func (s *Server) outOfTime() bool {
 	if ctx == nil {
 		return false
 	}
-	left, _ := watchdog.Left(*ctx)
+	left, _ := notify.WatchdogLeft(*ctx)
 	if by, ok := (*ctx).Deadline(); ok {
 		left = min(left, time.Until(by))
 	}

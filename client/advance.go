@@ -7,7 +7,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
@@ -120,7 +119,7 @@ const advanceBatchMax = 4096
 
 func (c *Client) sendAdvance(ctx context.Context, conn frames.Conn, batch []*op, targets []Target, out []Advanced) error {
 	first := batch[0]
-	flags, origin := &targets[first.index], jumps.OriginOf(ctx)
+	flags, origin := &targets[first.index], terms.OriginOf(ctx)
 	req := &seqpb.AdvanceRequest{
 		Space: first.space.Name, To: make([]uint64, len(batch)),
 		IfNone: flags.IfNone, Issued: flags.Issued, Force: flags.Force, Forwarded: origin.Forwarded,

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/storemem"
+	"github.com/seqsvr/seqsvr/internal/memory"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -109,12 +109,12 @@ func TestChartFitsTheStoresMemoryToThePod(t *testing.T) {
 	testenv.Slow(t)
 	needChart(t)
 	for values, want := range map[string]int{
-		"":                               storemem.ForMachine(3<<30, 1024),
-		"resources.limits.memory=2Gi":    2048 - storemem.ContainerMB(1024, 0),
-		"resources.limits.memory=64Gi":   storemem.MaxMB,
+		"":                               memory.ForMachine(3<<30, 1024),
+		"resources.limits.memory=2Gi":    2048 - memory.ContainerMB(1024, 0),
+		"resources.limits.memory=64Gi":   memory.MaxMB,
 		"resources.limits.memory=1813Mi": 256,
-		"resources.limits=null,resources.requests.memory=6Gi":     storemem.ForMachine(6<<30, 1024),
-		"resources.limits=null,resources.requests.memory=512Mi":   storemem.DefaultMB,
+		"resources.limits=null,resources.requests.memory=6Gi":     memory.ForMachine(6<<30, 1024),
+		"resources.limits=null,resources.requests.memory=512Mi":   memory.DefaultMB,
 		"config.store_memory_mb=700":                              700,
 		"resources.limits.memory=1813Mi,config.store_memory_mb=0": 256,
 		"resources=null": 0,

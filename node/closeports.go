@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/watchdog"
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 const (
@@ -23,7 +23,7 @@ func closePorts(ctx context.Context, stops ...func(context.Context) error) error
 	if deadline, ok := ctx.Deadline(); ok {
 		grace = min(grace, time.Until(deadline)/graceShare)
 	}
-	if left, ok := watchdog.Left(ctx); ok {
+	if left, ok := notify.WatchdogLeft(ctx); ok {
 		grace = min(grace, left/graceShare)
 	}
 	ctx, cancel := context.WithTimeout(ctx, grace)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/storemem"
+	"github.com/seqsvr/seqsvr/internal/memory"
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
@@ -24,7 +24,7 @@ func storeConfigOf(c *config.StoreSvr, own *certs.Own, log *zap.Logger, rpc, htt
 			Directory: c.Directory, FreezeTimeout: c.FreezeTimeout, PartKeys: c.PartKeys,
 			LeaseTTL: c.LeaseTTL, RaftTimeout: c.RaftTimeout,
 			SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, Logger: log,
-			StateFile: disk.Options{HardKeys: storemem.DirtyKeys(c.StoreMemoryMB)}, RequestIDs: storemem.RequestIDs(c.StoreMemoryMB),
+			StateFile: disk.Options{HardKeys: memory.DirtyKeys(c.StoreMemoryMB)}, RequestIDs: memory.RequestIDs(c.StoreMemoryMB),
 			Certs: own, FoundClosed: c.FoundClosed,
 			BackupDir: c.BackupDir, BackupURL: c.BackupURL, BackupEvery: c.BackupEvery, BackupKeep: c.BackupKeep,
 		},

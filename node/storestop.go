@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/watchdog"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -28,8 +27,8 @@ func (s *Store) Shutdown(ctx context.Context) error {
 		release, cancel = context.WithTimeout(release, time.Until(deadline)*9/10)
 		defer cancel()
 	}
-	if left, ok := watchdog.Left(ctx); ok {
-		release, cancel = watchdog.WithTimeout(release, left*9/10)
+	if left, ok := notify.WatchdogLeft(ctx); ok {
+		release, cancel = notify.WithWatchdog(release, left*9/10)
 		defer cancel()
 	}
 	return errors.Join(s.releaseIfNeeded(release), s.Stop(ctx))
@@ -46,7 +45,7 @@ func (s *Store) releaseIfNeeded(ctx context.Context) error {
 	s.log.Info("the Set has no quorum without this store: releasing all sections first")
 	following, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go watchdog.Follow(following, s.sectionsWithoutOwner)
+	go notify.FollowWatchdog(following, s.sectionsWithoutOwner)
 	for {
 		reply, err := s.askRelease(ctx)
 		answered := err == nil && reply.GetRefusal() == nil

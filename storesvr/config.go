@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/lease"
+	"github.com/seqsvr/seqsvr/internal/memory"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/storemem"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
@@ -141,7 +141,7 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.Sections = cmp.Or(c.Sections, DefaultSections)
 	c.LeaseTTL = cmp.Or(c.LeaseTTL, lease.DefaultTTL)
-	c.RequestIDs = cmp.Or(c.RequestIDs, c.StateFile.HardKeys*5/2, storemem.RequestIDs(storemem.DefaultMB))
+	c.RequestIDs = cmp.Or(c.RequestIDs, c.StateFile.HardKeys*5/2, memory.RequestIDs(memory.DefaultMB))
 	c.RaftTimeout = cmp.Or(c.RaftTimeout, DefaultRaftTimeoutFor(c.LeaseTTL))
 	c.SnapshotThreshold = cmp.Or(c.SnapshotThreshold, DefaultSnapshotThreshold)
 	c.TrailingLogs = cmp.Or(c.TrailingLogs, DefaultTrailingLogs)

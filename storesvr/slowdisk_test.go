@@ -13,11 +13,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/setfacts"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -247,7 +246,7 @@ func TestHungDiskOfIdleFollowerIsNamedAndNotCountedOn(t *testing.T) {
 			t.Errorf("problems: %s", kinds)
 		}
 		rep, _ := lead.admin.Status(t.Context(), &seqpb.StatusRequest{})
-		if spare := setfacts.SpareStores(&health.Set{SetStatus: rep.Sets[0]}); spare != 0 {
+		if spare := health.SpareStores(&health.Set{SetStatus: rep.Sets[0]}); spare != 0 {
 			t.Errorf("the quorum can lose %d stores", spare)
 		}
 		if err := g.nodes[bad].Ready(); !errors.Is(err, ErrNotReady) {

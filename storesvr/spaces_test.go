@@ -6,15 +6,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
+	"github.com/seqsvr/seqsvr/internal/admission"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 func TestDeclaredExactSpacesAreCreatedOnceAndNeverSwitched(t *testing.T) {
 	for _, setting := range []string{"uid:uid,chat:name:exact,conv:name", "chat:name:exact,uid:uid"} {
-		declared, err := spaceconf.Parse(strings.Split(setting, ","))
+		declared, err := terms.ParseSpaces(strings.Split(setting, ","))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -65,7 +65,7 @@ func TestSwitchRecallsOnePieceOfKeysAtATime(t *testing.T) {
 		time.Sleep(900 * time.Millisecond)
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		if asked := len(a.lostKeys); asked == 0 || asked > bulk.PieceKeys {
+		if asked := len(a.lostKeys); asked == 0 || asked > admission.PieceKeys {
 			t.Errorf("an owner that has released nothing was asked for %d keys", asked)
 		}
 	})

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
-	"github.com/seqsvr/seqsvr/internal/cgroup"
 	"github.com/seqsvr/seqsvr/internal/clock"
+	"github.com/seqsvr/seqsvr/internal/memory"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -78,12 +78,12 @@ type Arena struct {
 	// one.
 	wantedBytes int64
 
-	mem atomic.Pointer[memory]
+	mem atomic.Pointer[mapping]
 	// Records holds the deduplication cache's pages, which share the arena with the counters.
 	Records Records
 
 	mu       sync.Mutex
-	verified *memory
+	verified *mapping
 	closed   bool
 }
 
@@ -94,7 +94,7 @@ func Open(o Options) (*Arena, error) {
 	if o.MaxBytes <= 0 {
 		o.MaxBytes, wanted = DefaultMaxBytes, DefaultMaxBytes
 		if o.Region == nil {
-			o.MaxBytes = defaultLimit(cgroup.MemoryLimit)
+			o.MaxBytes = defaultLimit(memory.CgroupLimit)
 		}
 	}
 	if o.Logger == nil {
@@ -134,7 +134,7 @@ func (a *Arena) Peek() (id Identity, p Progress, bytes int64) {
 	if err != nil || (&verifier{region: a.region}).identity(h, a.opts) != nil {
 		return Identity{}, Progress{}, 0
 	}
-	m := memory{header: h, progress: a.region.Words(0, pageBytes)[wordBatchSent:wordBody]}
+	m := mapping{header: h, progress: a.region.Words(0, pageBytes)[wordBatchSent:wordBody]}
 	return m.identity(), m.progressNow(), a.region.Size()
 }
 
@@ -162,7 +162,7 @@ func (a *Arena) Previous() (Identity, error) {
 	return m.identity(), nil
 }
 
-func (m *memory) identity() Identity {
+func (m *mapping) identity() Identity {
 	return Identity{ClusterID: m.header.clusterID, BootstrapID: m.header.bootstrapID, Session: m.header.session, Incarnation: m.header.incarnation, Pass: m.header.pass}
 }
 
@@ -264,7 +264,7 @@ func (a *Arena) Reset(id Identity, sections uint32, spaces []terms.Space) error 
 	return nil
 }
 
-func (a *Arena) install(m *memory) {
+func (a *Arena) install(m *mapping) {
 	m.clock = clock.NewSteady(a.opts.Clock, m.header.originMS)
 	a.owner.intents.Store(&m.intents)
 	a.mem.Store(m)

@@ -1,5 +1,5 @@
 // Package arena stores each key's last issued number (cur) and reserved upper bound (max) in shared
-// memory, so that both survive a process crash.
+// mapping, so that both survive a process crash.
 //
 // Guarantees:
 //

@@ -17,7 +17,7 @@ func (a *Arena) Find(k terms.Key) (Cell, bool) {
 	return m.find(k)
 }
 
-func (m *memory) find(k terms.Key) (Cell, bool) {
+func (m *mapping) find(k terms.Key) (Cell, bool) {
 	sp := m.space(k.Space)
 	if sp == nil {
 		return Cell{}, false
@@ -29,7 +29,7 @@ func (m *memory) find(k terms.Key) (Cell, bool) {
 	return m.cell(nameCell(e), k), true
 }
 
-func (m *memory) space(id terms.SpaceID) *space {
+func (m *mapping) space(id terms.SpaceID) *space {
 	all := *m.spaces.Load()
 	if int(id) >= len(all) {
 		return nil
@@ -37,7 +37,7 @@ func (m *memory) space(id terms.SpaceID) *space {
 	return all[id]
 }
 
-func (m *memory) cell(w *[cellWords]atomic.Uint64, k terms.Key) Cell {
+func (m *mapping) cell(w *[cellWords]atomic.Uint64, k terms.Key) Cell {
 	return Cell{w: w, salt: saltOf(k), own: m.owner}
 }
 
@@ -65,12 +65,12 @@ func (a *Arena) Ensure(k terms.Key) (Cell, error) {
 
 func errNotOpen(s terms.Section) error { return fmt.Errorf("section %d is not open in the arena", s) }
 
-func (m *memory) sectionOf(k terms.Key) *section {
+func (m *mapping) sectionOf(k terms.Key) *section {
 	return m.sections[k.Section(m.header.sections)]
 }
 
 // ensure finds or adds a key. The caller must hold the section's lock.
-func (m *memory) ensure(s *section, sp *space, k terms.Key) (Cell, error) {
+func (m *mapping) ensure(s *section, sp *space, k terms.Key) (Cell, error) {
 	if !sp.Has(k) {
 		return Cell{}, fmt.Errorf("%w: %s is not a valid %s in space %q", terms.ErrBadKey, k, sp.Kind, sp.Name)
 	}
@@ -81,7 +81,7 @@ func (m *memory) ensure(s *section, sp *space, k terms.Key) (Cell, error) {
 }
 
 // insert adds a key that is absent. The caller must hold the section's lock.
-func (m *memory) insert(s *section, sp *space, k terms.Key) (Cell, error) {
+func (m *mapping) insert(s *section, sp *space, k terms.Key) (Cell, error) {
 	t, table := sp.names[s.no].tableForInsert(hashOf(k), m.guard, m.pool.give)
 	local, err := t.takeEntry(func(i int) (uint32, *page, error) {
 		return m.pool.take(dirEntry{kind: nameSlotKind(sp.Kind), space: k.Space, no: nameSlotNumber(s.no, table, i)})

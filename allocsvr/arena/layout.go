@@ -283,11 +283,11 @@ func (a *Arena) Progress() Progress {
 	return a.verified.progressNow()
 }
 
-func (m *memory) progressNow() Progress {
+func (m *mapping) progressNow() Progress {
 	return Progress{BatchSent: terms.BatchSeq(m.noted(0)), BatchAcked: terms.BatchSeq(m.noted(1)), Heartbeat: m.noted(2)}
 }
 
-func (m *memory) noted(i int) uint64 { return m.progress[i].Load() & valueMask }
+func (m *mapping) noted(i int) uint64 { return m.progress[i].Load() & valueMask }
 
 // The checksums are multiply-shift hashes: each input is multiplied by an odd constant, and the top
 // bits of the sum are kept. A checksum of 0 is stored as 1, so that a zero word can mean "unused".

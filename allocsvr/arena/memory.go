@@ -10,9 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// memory holds the Go-side indexes into the arena file. Arena.Reset and Arena.Adopt replace it
+// mapping holds the Go-side indexes into the arena file. Arena.Reset and Arena.Adopt replace it
 // atomically.
-type memory struct {
+type mapping struct {
 	header   header
 	spaces   atomic.Pointer[[]*space] // indexed by space ID; nil for unknown IDs
 	sections []*section
@@ -41,8 +41,8 @@ type space struct {
 // generationCounter issues the values of section.generation for all arenas of this process.
 var generationCounter atomic.Uint64
 
-func newMemory(h header, r region.Region, guard *Guard, owner *cellOwner, bytesMax int64) *memory {
-	m := &memory{header: h, owner: owner, guard: guard}
+func newMemory(h header, r region.Region, guard *Guard, owner *cellOwner, bytesMax int64) *mapping {
+	m := &mapping{header: h, owner: owner, guard: guard}
 	front := r.Words(0, h.frontBytes())
 	m.progress, m.incarnation = front[wordBatchSent:wordBody], &front[wordIncarnation]
 	table := front[h.bytes/8:]
@@ -68,7 +68,7 @@ func newMemory(h header, r region.Region, guard *Guard, owner *cellOwner, bytesM
 }
 
 // addSpaces registers the spaces that are new. Concurrent readers see either all of them or none.
-func (m *memory) addSpaces(spaces []terms.Space) {
+func (m *mapping) addSpaces(spaces []terms.Space) {
 	m.spacesMu.Lock()
 	defer m.spacesMu.Unlock()
 	next := slices.Clone(*m.spaces.Load())
@@ -105,7 +105,7 @@ func (a *Arena) Stats() Stats {
 	return m.stats()
 }
 
-func (m *memory) stats() Stats {
+func (m *mapping) stats() Stats {
 	var st Stats
 	for _, s := range m.sections {
 		st.Keys += s.keys.Load()

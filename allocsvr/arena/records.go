@@ -198,7 +198,7 @@ func (r *Records) OnAdopt(resumed func(sections uint32), commit func(Intent) err
 
 // settle completes or discards the allocations that were interrupted when the previous process
 // crashed.
-func (r *Records) settle(m *memory) {
+func (r *Records) settle(m *mapping) {
 	defer m.guard.Enter().Exit()
 	if r.resumed != nil {
 		r.resumed(m.header.sections)

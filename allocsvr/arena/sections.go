@@ -52,7 +52,7 @@ func (c Cell) unclose() {
 	}
 }
 
-func (m *memory) section(s terms.Section) (*section, error) {
+func (m *mapping) section(s terms.Section) (*section, error) {
 	if m == nil {
 		return nil, ErrNotReady
 	}
@@ -114,7 +114,7 @@ type listedNames struct {
 }
 
 // list returns the slots that hold the section's keys. The caller must hold the section's lock.
-func (m *memory) list(s *section) slotList {
+func (m *mapping) list(s *section) slotList {
 	var l slotList
 	for at, t := range m.tables(s) {
 		for i := range t.slots {
@@ -131,7 +131,7 @@ type tableAt struct {
 	table int
 }
 
-func (m *memory) tables(s *section) iter.Seq2[tableAt, *nameTable] {
+func (m *mapping) tables(s *section) iter.Seq2[tableAt, *nameTable] {
 	return func(yield func(tableAt, *nameTable) bool) {
 		for _, sp := range *m.spaces.Load() {
 			if sp == nil {
@@ -146,7 +146,7 @@ func (m *memory) tables(s *section) iter.Seq2[tableAt, *nameTable] {
 	}
 }
 
-func (l slotList) each(m *memory, f func(terms.Key, Cell) bool) {
+func (l slotList) each(m *mapping, f func(terms.Key, Cell) bool) {
 	for _, n := range l {
 		if !eachName(m, n.space, n.mem, f) {
 			return
@@ -154,7 +154,7 @@ func (l slotList) each(m *memory, f func(terms.Key, Cell) bool) {
 	}
 }
 
-func eachName(m *memory, space terms.SpaceID, p *page, f func(terms.Key, Cell) bool) bool {
+func eachName(m *mapping, space terms.SpaceID, p *page, f func(terms.Key, Cell) bool) bool {
 	k := terms.Key{Space: space}
 	for i := range namesPerSlot {
 		e := nameEntry(p, i)
@@ -187,7 +187,7 @@ func (a *Arena) FreeSection(s terms.Section) {
 
 // forget discards the section's keys and request IDs. It stops the counters first, because readers
 // may still hold them. The caller must hold the section's lock.
-func (m *memory) forget(s *section) {
+func (m *mapping) forget(s *section) {
 	m.list(s).each(m, func(_ terms.Key, c Cell) bool { c.Close(); return true })
 	for _, t := range m.tables(s) {
 		for j := range t.slots {
@@ -230,7 +230,7 @@ func (a *Arena) Free(k terms.Key) {
 }
 
 // free discards one key. The caller must hold the section's lock.
-func (m *memory) free(s *section, sp *space, k terms.Key) {
+func (m *mapping) free(s *section, sp *space, k terms.Key) {
 	hash := hashOf(k)
 	tables := sp.names[s.no].all()
 	for l := firstTable(); l.index(hash) < len(tables); l = l.next() {
@@ -276,7 +276,7 @@ func (a *Arena) Settle() {
 
 // settleNames reclaims the freed name entries that have no readers left, and frees each page that
 // becomes empty.
-func (m *memory) settleNames() {
+func (m *mapping) settleNames() {
 	m.unsettledMu.Lock()
 	todo := m.unsettled
 	m.unsettled = nil
@@ -292,7 +292,7 @@ func (m *memory) settleNames() {
 
 // settleNamesOf reclaims a section's freed name entries and reports whether some may still have
 // readers.
-func (m *memory) settleNamesOf(s *section) (more bool) {
+func (m *mapping) settleNamesOf(s *section) (more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range m.tables(s) {

@@ -10,7 +10,7 @@ import "github.com/seqsvr/seqsvr/internal/terms"
 // multiple of 4 therefore looks idle. Evicting such a key is safe, and costs only an extra range
 // reservation.
 type Shelf struct {
-	m   *memory
+	m   *mapping
 	sec *section
 	mem *page
 	// These fields locate the page.

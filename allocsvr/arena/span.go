@@ -27,7 +27,7 @@ func (a *Arena) EachIn(s terms.Section, space terms.SpaceID, lo, last terms.Posi
 	}
 }
 
-func (m *memory) keysIn(s *section, space terms.SpaceID, lo, last terms.Position) (found []Held) {
+func (m *mapping) keysIn(s *section, space terms.SpaceID, lo, last terms.Position) (found []Held) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for at, t := range m.tables(s) {

@@ -14,7 +14,7 @@ import (
 
 // verify checks the whole arena that a previous process left and returns its index, or an
 // *UntrustedError for the first inconsistency. It does not modify the arena.
-func verify(r region.Region, o Options, guard *Guard, owner *cellOwner) (*memory, error) {
+func verify(r region.Region, o Options, guard *Guard, owner *cellOwner) (*mapping, error) {
 	h, err := readHeader(r)
 	if err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func verify(r region.Region, o Options, guard *Guard, owner *cellOwner) (*memory
 
 // eachSection calls f for all sections, on all processors, because callers wait for a restart.
 // It returns the error of the lowest section.
-func (m *memory) eachSection(f func(*section) error) error {
+func (m *mapping) eachSection(f func(*section) error) error {
 	errs := make([]error, len(m.sections))
 	workers := min(runtime.GOMAXPROCS(0), len(m.sections))
 	var next atomic.Int64
@@ -62,7 +62,7 @@ func (m *memory) eachSection(f func(*section) error) error {
 
 type verifier struct {
 	region  region.Region
-	m       *memory
+	m       *mapping
 	pending map[terms.Key]bool // keys with a crash recovery entry
 	lenient bool
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -14,7 +13,7 @@ import (
 type Jump struct {
 	Caller access.Caller
 	// Job is zero unless the request is part of one.
-	Job jumps.Job
+	Job terms.Job
 	// Count is the number of such advances. The other fields describe the largest.
 	Count int
 	// Key is a uid, or "#" and the fingerprint of a name. It is never the name itself, because the audit log is
@@ -34,7 +33,7 @@ func (r *Request) runAdvance() {
 	r.runStage(Advance)
 	job := r.Origin.Job.Kind != ""
 	r.audit(false, func(it *Item) bool {
-		return it.Err == nil && it.Advanced() && (job || it.Value-it.Before >= jumps.Large || it.exceedsLimit(it.Before))
+		return it.Err == nil && it.Advanced() && (job || it.Value-it.Before >= terms.LargeJump || it.exceedsLimit(it.Before))
 	})
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/admission"
-	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -75,7 +74,7 @@ type Request struct {
 
 type progress struct {
 	// Origin tells how an advance is audited.
-	Origin jumps.Origin
+	Origin terms.Origin
 
 	err error
 	// deadline is set when the request first blocks.

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -111,8 +110,8 @@ func (r *Request) decodeAdvance(q *seqpb.AdvanceRequest) (err error) {
 		it.To, it.IfNone, it.Issued, it.Force = terms.Seq(to), q.IfNone, q.Issued, q.Force
 	}
 	r.Origin.Forwarded = q.Forwarded
-	if job := q.Job; job != nil && jumps.IsJob(job.Kind) && job.Id != "" {
-		r.Origin.Job = jumps.Job{Kind: job.Kind, ID: fmt.Sprintf("%.40s", job.Id), Summary: fmt.Sprintf("%.160s", job.Summary)}
+	if job := q.Job; job != nil && terms.IsJob(job.Kind) && job.Id != "" {
+		r.Origin.Job = terms.Job{Kind: job.Kind, ID: fmt.Sprintf("%.40s", job.Id), Summary: fmt.Sprintf("%.160s", job.Summary)}
 	}
 	return nil
 }

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/traffic"
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -101,7 +101,7 @@ func (r *Request) describe() {
 // slowByDesign reports whether the request would only crowd the log. A stream may wait long for its first
 // message, and the batches of an import give way to other calls.
 func (t *timing) slowByDesign() bool {
-	return t.op.routine || t.op == Watch || t.op == Advance && t.keys >= bulk.AdvanceKeys
+	return t.op.routine || t.op == Watch || t.op == Advance && t.keys >= admission.AdvanceKeys
 }
 
 // flush passes the recorded outcomes to the metrics and, if they were slow, to the slow log.

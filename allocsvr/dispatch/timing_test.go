@@ -10,7 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -113,7 +113,7 @@ func TestQuietStreamsAndImportsAreNoSlowRequests(t *testing.T) {
 		log := withSlowLog(t, p)
 		for _, op := range []*Operation{Watch, WatchRoutes, Advance} {
 			r := p.Begin(op, CallerOf(t.Context(), Frames))
-			for uid := range uint64(bulk.AdvanceKeys) {
+			for uid := range uint64(admission.AdvanceKeys) {
 				r.Add(&terms.DefaultSpaces()[0], terms.Key{Lo: uid}, nil)
 			}
 			time.Sleep(time.Minute)

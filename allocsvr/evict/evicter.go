@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -55,7 +55,7 @@ type Evicter struct {
 	crowded bool
 	behind  bool // whether the last step found as many keys to evict as it might
 	// forCallers bounds the evictions for which callers wait. Unlike the node's throttle, it never shrinks.
-	forCallers bulk.Throttle
+	forCallers admission.Throttle
 	// closed counts the key evictions started so far. For each page being evicted, leaving holds
 	// the value of closed that includes the page's last key.
 	closed  int64
@@ -195,7 +195,7 @@ func (v *Evicter) step(ctx context.Context) {
 }
 
 // enter waits for the permission to evict keys, but not for so long that freed memory stays unused.
-func (v *Evicter) enter(ctx context.Context) (*bulk.Piece, error) {
+func (v *Evicter) enter(ctx context.Context) (*admission.Piece, error) {
 	throttle, wait := v.cfg.Queue.Throttle(), stepEvery
 	if v.crowded {
 		throttle, wait = &v.forCallers, hurriedEvery
@@ -205,7 +205,7 @@ func (v *Evicter) enter(ctx context.Context) (*bulk.Piece, error) {
 	if !v.crowded {
 		v.stopWaiting.Store(&cancel)
 	}
-	return throttle.Enter(ctx, bulk.PieceKeys)
+	return throttle.Enter(ctx, admission.PieceKeys)
 }
 
 func (v *Evicter) next() (arena.Shelf, bool) {

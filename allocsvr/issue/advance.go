@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -49,7 +49,7 @@ func (s *Issuer) Advance(ctx context.Context, asks []Advance, timeout time.Durat
 		return
 	}
 	defer s.leave(len(asks))
-	if len(asks) < bulk.AdvanceKeys {
+	if len(asks) < admission.AdvanceKeys {
 		s.advanceTogether(ctx, asks, timeout, func() {})
 		return
 	}

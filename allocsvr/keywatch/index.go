@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -18,7 +18,7 @@ type Config struct {
 	Source   Source
 	Feed     Feed
 	// Throttle paces the reads from the stores.
-	Throttle *bulk.Throttle
+	Throttle *admission.Throttle
 	// Watched counts the keys of all subscriptions.
 	Watched *atomic.Int64
 }

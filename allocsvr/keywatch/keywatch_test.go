@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -122,7 +122,7 @@ func TestFirstReadsOutlastAnOutageAndASlowDisk(t *testing.T) {
 }
 
 func TestFirstReadsGiveWayToCallers(t *testing.T) {
-	for busy, largest := range map[bool]int{false: bulk.PieceKeys, true: bulk.BusyKeys} {
+	for busy, largest := range map[bool]int{false: admission.PieceKeys, true: admission.BusyKeys} {
 		inRig(t, func(r *rig) {
 			const n = 20_000
 			if busy {
@@ -164,7 +164,7 @@ func TestJoinWaitsForOnlyAFewKeysOfEachLargeWatch(t *testing.T) {
 		for small.get(0) < 0 {
 			time.Sleep(time.Millisecond)
 		}
-		if read := r.keysRead() - before; read > watches*turnKeys+2*bulk.PieceKeys {
+		if read := r.keysRead() - before; read > watches*turnKeys+2*admission.PieceKeys {
 			t.Errorf("the join waited for %d keys", read)
 		}
 	})

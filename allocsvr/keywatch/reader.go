@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
@@ -42,7 +42,7 @@ type result struct {
 
 type reader struct {
 	source   Source
-	throttle *bulk.Throttle
+	throttle *admission.Throttle
 	wake     chan struct{}
 
 	mu sync.Mutex
@@ -183,7 +183,7 @@ func (r *reader) run(ctx context.Context) {
 		case !answered || took > slowPiece:
 			size = max(pieceKeysMin, permit.Keys/2)
 		case keys == size && took < slowPiece/2:
-			size = min(2*size, bulk.PieceKeys)
+			size = min(2*size, admission.PieceKeys)
 		}
 		if !answered {
 			notify.Pause(ctx, retryPause)

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/changefeed"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -21,7 +21,7 @@ type rig struct {
 	*Index
 	t        *testing.T
 	ctx      context.Context
-	throttle bulk.Throttle
+	throttle admission.Throttle
 	watched  atomic.Int64
 	pool     *Pool
 	wg       sync.WaitGroup

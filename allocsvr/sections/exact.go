@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -50,7 +50,7 @@ func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 			return false
 		}
 		// Skipping a key is safe: the leader will ask for it again.
-		if t.cfg.Count.Returning.Load() >= bulk.IdleKeys {
+		if t.cfg.Count.Returning.Load() >= admission.IdleKeys {
 			return true
 		}
 		release, _, _ := t.Release(k)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -146,9 +146,9 @@ func (t *Table) recordFloors(ctx context.Context) {
 		began, rested := time.Now(), time.Duration(0)
 		var records []storelink.Item
 		for i := range t.sections {
-			if records = t.sweep(&t.sections[i], records); len(records) >= bulk.BusyKeys {
+			if records = t.sweep(&t.sections[i], records); len(records) >= admission.BusyKeys {
 				from := time.Now()
-				full := len(records) - len(records)%bulk.BusyKeys
+				full := len(records) - len(records)%admission.BusyKeys
 				t.sendRecords(ctx, records[:full])
 				records, rested = records[full:], rested+time.Since(from)
 			}

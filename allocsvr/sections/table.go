@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -158,7 +158,7 @@ func (t *Table) Close() {
 }
 
 // Throttle returns the throttle of this node's bulk work.
-func (t *Table) Throttle() *bulk.Throttle { return t.cfg.Queue.Throttle() }
+func (t *Table) Throttle() *admission.Throttle { return t.cfg.Queue.Throttle() }
 
 // Session returns the session that owns the sections.
 func (t *Table) Session() terms.SessionID { return t.cfg.Session }

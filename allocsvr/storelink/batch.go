@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/wire/commitstream"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-func (s *Session) bulkThrottle() *bulk.Throttle { return &s.throttle }
+func (s *Session) bulkThrottle() *admission.Throttle { return &s.throttle }
 
 func (s *Session) depth() (int, <-chan struct{}) {
 	l, changed := s.linkNow()

@@ -1,15 +1,15 @@
 package storelink
 
 import (
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // Throttle returns the throttle that this node's bulk work must pass before it is submitted.
-func (q *Queue) Throttle() *bulk.Throttle { return q.throttle }
+func (q *Queue) Throttle() *admission.Throttle { return q.throttle }
 
 // SubmitPiece is like Submit for bulk work. It ends the piece once the items are answered or refused.
-func (q *Queue) SubmitPiece(p *bulk.Piece, l Lane, items []Item) error {
+func (q *Queue) SubmitPiece(p *admission.Piece, l Lane, items []Item) error {
 	if len(items) == 0 {
 		p.Done()
 		return nil
@@ -32,7 +32,7 @@ func (q *Queue) SubmitPiece(p *bulk.Piece, l Lane, items []Item) error {
 
 // pieceLeft counts the unanswered items of a piece. Only the queue's goroutine changes it.
 type pieceLeft struct {
-	piece *bulk.Piece
+	piece *admission.Piece
 	items int
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/internal/backoff"
-	"github.com/seqsvr/seqsvr/internal/latency"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -172,7 +171,7 @@ type machine struct {
 	// The round-trip time of the last acknowledged heartbeat.
 	answered time.Duration
 	// renewals measures those times.
-	renewals latency.Estimate
+	renewals backoff.Latency
 	// neverRenewed is set from the timeout of a stream's first heartbeat until the next renewal.
 	neverRenewed bool
 	// shortOfCPU is the last result of Config.ShortOfCPU.

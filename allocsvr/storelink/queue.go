@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -69,7 +69,7 @@ type Executor interface {
 	// not have been applied, and the queue retries its items.
 	start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error)))
 	// bulkThrottle returns the throttle that learns of other nodes' callers.
-	bulkThrottle() *bulk.Throttle
+	bulkThrottle() *admission.Throttle
 }
 
 // QueueConfig configures a Queue. A limit left at zero takes its default.
@@ -119,7 +119,7 @@ const tookWeight = 8
 // goroutine, which Close ends.
 type Queue struct {
 	cfg      QueueConfig
-	throttle *bulk.Throttle
+	throttle *admission.Throttle
 
 	mu       sync.Mutex
 	lane     [lanes][]Item

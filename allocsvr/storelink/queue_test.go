@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -29,7 +29,7 @@ type store struct {
 
 func (*store) depth() (int, <-chan struct{}) { return 1, nil }
 
-func (*store) bulkThrottle() *bulk.Throttle { return new(bulk.Throttle) }
+func (*store) bulkThrottle() *admission.Throttle { return new(admission.Throttle) }
 
 func (s *store) start(ops []state.Op, _ int, done func(func() ([]state.OpResult, error))) {
 	go func() {

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -50,7 +50,7 @@ var ErrReadBacklog = errors.New("too many reads wait for the stores")
 type ReadQueue struct {
 	send SendRead
 	// throttle is not the one of the node's bulk work, whose long pieces would delay every read.
-	throttle bulk.Throttle
+	throttle admission.Throttle
 	ctx      context.Context
 	stop     context.CancelFunc
 	running  sync.WaitGroup

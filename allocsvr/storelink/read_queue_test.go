@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -84,7 +84,7 @@ func TestConcurrentReadsShareRequests(t *testing.T) {
 			})
 		}
 		readers.Wait()
-		if len(s.sizes) > 6 || slices.Max(s.sizes) > bulk.PieceKeys {
+		if len(s.sizes) > 6 || slices.Max(s.sizes) > admission.PieceKeys {
 			t.Errorf("15,000 keys took requests of %v", s.sizes)
 		}
 	})
@@ -99,11 +99,11 @@ func TestReadsGiveWayToAllocations(t *testing.T) {
 		if took := time.Since(began); took != roundTrip {
 			t.Errorf("a lone read took %v", took)
 		}
-		testenv.Must(t, readUIDs(t, q, time.Second, ReadKind{}, 0, 10*bulk.BusyKeys))
-		if took := time.Since(began); slices.Max(s.sizes) > bulk.BusyKeys || took < 30*roundTrip {
+		testenv.Must(t, readUIDs(t, q, time.Second, ReadKind{}, 0, 10*admission.BusyKeys))
+		if took := time.Since(began); slices.Max(s.sizes) > admission.BusyKeys || took < 30*roundTrip {
 			t.Errorf("a large read took %v, in requests of %v", took, s.sizes)
 		}
-		if err := readUIDs(t, q, 10*roundTrip, ReadKind{}, 0, 10*bulk.BusyKeys); !errors.Is(err, ErrReadBacklog) {
+		if err := readUIDs(t, q, 10*roundTrip, ReadKind{}, 0, 10*admission.BusyKeys); !errors.Is(err, ErrReadBacklog) {
 			t.Errorf("a read behind a backlog: %v", err)
 		}
 		sent := len(s.sizes)

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -27,7 +27,7 @@ type manualPipeline struct {
 	sent chan sentBatch
 }
 
-func (manualPipeline) bulkThrottle() *bulk.Throttle { return new(bulk.Throttle) }
+func (manualPipeline) bulkThrottle() *admission.Throttle { return new(admission.Throttle) }
 
 func (manualPipeline) depth() (int, <-chan struct{}) { return 3, nil }
 

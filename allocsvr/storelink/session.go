@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -117,7 +117,7 @@ type Session struct {
 	growth         atomic.Uint64
 	requestsSince  atomic.Int64
 	// throttle learns of other nodes' callers from the leader's replies.
-	throttle bulk.Throttle
+	throttle admission.Throttle
 	reads    *ReadQueue
 
 	mu       sync.Mutex

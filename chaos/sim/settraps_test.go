@@ -7,7 +7,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -35,8 +35,8 @@ func (p *play) warmManyKeys(node string) {
 	conn := network.SeqConn(p.net.Dial(p.net.Start(crowdHost), rpcAddr(node)))
 	for piece := range uint64(5) {
 		q := &seqpb.AllocRequest{Space: "uid", TimeoutMs: 2000}
-		for i := range uint64(bulk.PieceKeys) {
-			q.Uids = append(q.Uids, crowdFirst+piece*bulk.PieceKeys+i)
+		for i := range uint64(admission.PieceKeys) {
+			q.Uids = append(q.Uids, crowdFirst+piece*admission.PieceKeys+i)
 		}
 		_, err := conn.Alloc(context.Background(), q)
 		p.must(err == nil, "%v", err)

@@ -22,7 +22,6 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/fake"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
@@ -73,7 +72,7 @@ func start(t testing.TB, nodes int, listeners []net.Listener) *Cluster {
 	}
 	c := &Cluster{fake: fake.New("clienttest", sections), fails: map[string]client.Kind{}}
 	c.fake.Spaces = nil
-	for _, space := range spaceconf.Development() {
+	for _, space := range terms.DevelopmentSpaceTexts() {
 		c.fake.Spaces = append(c.fake.Spaces, space.Layout())
 	}
 	// Package openim refuses a space that is not exact.

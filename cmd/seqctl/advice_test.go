@@ -12,7 +12,7 @@ import (
 )
 
 func TestStatusAdvisesOnlyCommandsThatExist(t *testing.T) {
-	sources, err := filepath.Glob("../../node/health/*.go")
+	sources, err := filepath.Glob("../../internal/health/*.go")
 	testenv.Must(t, err)
 	root, advised := rootCommand(app.New(io.Discard, io.Discard)), 0
 	for _, path := range sources {

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -50,7 +49,7 @@ func TestAdvisedMarginIsNotBelowTheDefault(t *testing.T) {
 
 func TestImportedConversationContinuesInChat(t *testing.T) {
 	t.Parallel()
-	server := cluster.StartFor(t, cluster.Options{Stores: 1, Spaces: spaceconf.Development()}).Endpoints().RPC
+	server := cluster.StartFor(t, cluster.Options{Stores: 1, Spaces: terms.DevelopmentSpaceTexts()}).Endpoints().RPC
 	page, err := os.ReadFile("../../docs/use/import-export.md")
 	testenv.Must(t, err)
 	command := regexp.MustCompile(`FROM conversations.*\| seqctl (.*)`).FindSubmatch(page)
@@ -158,7 +157,7 @@ func (w *cuedWriter) Write(p []byte) (int, error) {
 func TestInterruptedRestoreCanBeRunAgain(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	lost := cluster.StartFor(t, cluster.Options{Stores: 1, Spaces: spaceconf.Development()}).Endpoints().RPC
+	lost := cluster.StartFor(t, cluster.Options{Stores: 1, Spaces: terms.DevelopmentSpaceTexts()}).Endpoints().RPC
 	file := filepath.Join(t.TempDir(), "saved")
 	expectRun(t, lost, "a,5000\n", "--space chat import -", 0)
 	expectRun(t, lost, "", "backup "+file, 0)

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -196,7 +195,7 @@ func TestInterruptedImportSaysThatItsCountsMayBeTooLow(t *testing.T) {
 
 func TestImportRefusesADoubtUntilAFlagSettlesIt(t *testing.T) {
 	t.Parallel()
-	server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, Spaces: spaceconf.Development()}).Endpoints().RPC
+	server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, Spaces: terms.DevelopmentSpaceTexts()}).Endpoints().RPC
 	for _, c := range []struct{ input, flags, remedy, space, key string }{
 		{"a,50\n", "", "--space chat", "chat", "a"},
 		{"key,number\nb,50\n", "", "--space conv", "conv", "b"},

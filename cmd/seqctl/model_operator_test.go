@@ -14,9 +14,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/node/health"
 )
 
 func (m *model) setOf(k *modelKey) string {

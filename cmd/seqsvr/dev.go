@@ -20,10 +20,9 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/lease"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/watchdog"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -86,7 +85,7 @@ A line "ready listen=… redis=… http=…" on stdout says that it serves.`,
 	fs.StringVar(&f.redis, "redis", "127.0.0.1:7379", "HOST:PORT for Redis clients; empty for none")
 	fs.StringVar(&f.http, "http", "127.0.0.1:7180", "HOST:PORT for the HTTP API, console, metrics and health checks; empty for none")
 	fs.StringSliceVar(&f.redisDatabases, "redis-databases", nil, rediskey.SettingHelp)
-	fs.StringSliceVar(&f.spaces, "spaces", spaceconf.Texts(spaceconf.Default()), spaceconf.Help)
+	fs.StringSliceVar(&f.spaces, "spaces", terms.SpaceTexts(terms.DefaultSpaceTexts()), terms.SpacesHelp)
 	fs.BoolVar(&f.chat, "chat", false, "give a new cluster the exact space chat, which the manual's examples use")
 	fs.IntVar(&f.stores, "stores", 3, "number of StoreSvrs of each Set")
 	fs.IntVar(&f.allocs, "allocs", 2, "number of AllocSvrs of each Set")
@@ -150,7 +149,7 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	if err != nil {
 		return cli.Usagef("--redis-databases %v", err)
 	}
-	spaces, err := spaceconf.Parse(f.spaces)
+	spaces, err := terms.ParseSpaces(f.spaces)
 	if err != nil {
 		return cli.Usagef("--spaces %v", err)
 	}
@@ -158,7 +157,7 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 		if f.spacesGiven {
 			return cli.Usagef("--chat cannot be combined with --spaces: add chat:name:exact to that list")
 		}
-		spaces = spaceconf.Development()
+		spaces = terms.DevelopmentSpaceTexts()
 	}
 	log, err := (&config.Log{Level: f.logLevel, Format: "console"}).Logger()
 	if err != nil {
@@ -220,7 +219,7 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	}
 	stopped := make(chan error, 1)
 	defer func() {
-		sctx, cancel := watchdog.WithTimeout(second, stopTimeout)
+		sctx, cancel := notify.WithWatchdog(second, stopTimeout)
 		defer cancel()
 		go func() { stopped <- c.Stop(sctx) }()
 		select {
@@ -316,7 +315,7 @@ func printHelp(w io.Writer, a cluster.Endpoints, f devFlags, declared, spaces []
 	if a.HTTP != "" {
 		fmt.Fprintf(w, "  curl http://%s/v1/alloc -d '{\"key\":\"42\"}'\n", a.HTTP)
 	}
-	if unmet := spaceconf.Unmet(declared, spaces); unmet != "" {
+	if unmet := terms.UnmetSpaces(declared, spaces); unmet != "" {
 		fmt.Fprintf(w, "\nThis cluster keeps the spaces that it had. The space %s.\n", unmet)
 	}
 	if f.data == "" {

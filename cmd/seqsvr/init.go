@@ -18,7 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr/backup/bucket"
@@ -78,7 +78,7 @@ Existing folders are never overwritten.`,
 				return cli.Usagef("--nodes: %w", err)
 			}
 			if chat {
-				p.spaces = spaceconf.Texts(spaceconf.Development())
+				p.spaces = terms.SpaceTexts(terms.DevelopmentSpaceTexts())
 			}
 			if err := p.inherit(cmd.Flags()); err != nil {
 				return err
@@ -104,7 +104,7 @@ Existing folders are never overwritten.`,
 	fs.StringVar(&p.cluster, "cluster", config.DefaultCluster, "name of the cluster")
 	fs.StringSliceVar(&p.hosts, "hosts", nil, "more names or IP addresses for all node certificates, such as a load balancer's")
 	fs.StringSliceVar(&p.join, "join", nil, "add the nodes to the cluster that runs on these hosts, using the certificate authority in --out, and by default the first run's --data and --hosts")
-	fs.StringSliceVar(&p.spaces, "spaces", nil, spaceconf.Help+" (default "+strings.Join(spaceconf.Texts(spaceconf.Default()), ",")+")")
+	fs.StringSliceVar(&p.spaces, "spaces", nil, terms.SpacesHelp+" (default "+strings.Join(terms.SpaceTexts(terms.DefaultSpaceTexts()), ",")+")")
 	fs.BoolVar(&chat, "chat", false, "add the exact space chat, for conversations, to the default spaces; uid is for inboxes")
 	fs.IntVar(&p.days, "days", 365, "validity of the node and admin certificates")
 	fs.StringVar(&p.set, "set", "", "name of a further Set of the cluster in --out: the nodes form it or, with --join, join it")
@@ -202,7 +202,7 @@ func (p *initPlan) check() error {
 		return cli.Usagef("--backup-url: %w", err)
 	}
 	if p.spaces != nil {
-		if _, err := spaceconf.Parse(p.spaces); err != nil {
+		if _, err := terms.ParseSpaces(p.spaces); err != nil {
 			return cli.Usagef("--spaces: %w", err)
 		}
 	}
@@ -270,7 +270,7 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 	} else if _, err := os.Stat(filepath.Join(p.out, adminDir, prometheusDir)); err == nil {
 		fmt.Fprintf(w, "Copy the new nodes' files in %s to Prometheus.\n\n", path(adminDir, prometheusDir))
 	}
-	spaces, _ := spaceconf.Parse(p.spaces) // check has validated them
+	spaces, _ := terms.ParseSpaces(p.spaces) // check has validated them
 	if defaults := (rediskey.Databases{}); defaults.ChatNotice(spaces) != "" && p.newCluster() {
 		// A new cluster has no counters to import, so it needs less advice than a running node logs.
 		db, _ := defaults.Select(0, spaces) // There is a notice only if this succeeds.

@@ -16,7 +16,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -169,9 +168,9 @@ func (p *initPlan) residentSpaces() []string {
 	if !p.newCluster() {
 		return p.resident
 	}
-	spaces := spaceconf.Default()
+	spaces := terms.DefaultSpaceTexts()
 	if p.spaces != nil {
-		spaces, _ = spaceconf.Parse(p.spaces) // check has validated them
+		spaces, _ = terms.ParseSpaces(p.spaces) // check has validated them
 	}
 	var names []string
 	for _, sp := range spaces {

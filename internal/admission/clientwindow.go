@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/latency"
+	"github.com/seqsvr/seqsvr/internal/backoff"
 )
 
 // ClientWindow limits the keys that an SDK has in flight to a Set, as clientLimit decides. It refuses a
@@ -20,7 +20,7 @@ type ClientWindow struct {
 
 	mu      sync.Mutex // guards the fields below; it is taken before the mutex of a gate
 	rule    clientLimit
-	latency latency.Estimate
+	latency backoff.Latency
 }
 
 // NewClientWindow returns an empty window for an SDK that can queue the given number of keys, of which one call has

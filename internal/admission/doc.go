@@ -17,5 +17,5 @@
 // has been admitted. A stall, a slow disk and a distant node are no overload, and refuse nothing.
 //
 // Two kinds of limit therefore lie elsewhere. The fixed counts of keys and waiters bound memory during a
-// stall, and package bulk cuts long jobs, which must not be refused, into pieces.
+// stall, and a Throttle cuts long jobs, which must not be refused, into pieces.
 package admission

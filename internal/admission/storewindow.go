@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/latency"
+	"github.com/seqsvr/seqsvr/internal/backoff"
 )
 
 // StoreWindow limits the keys for which a node waits on its stores. The stores do not report their load,
@@ -18,7 +18,7 @@ type StoreWindow struct {
 
 	ruleMu  sync.Mutex // guards the fields below; it is taken before gate.mu
 	rule    storeLimit
-	latency latency.Estimate
+	latency backoff.Latency
 	// lastAnswer is when work was last served.
 	lastAnswer time.Time
 	// awaited is when work first found the window full since the last answer, or zero.

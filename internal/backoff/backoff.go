@@ -1,4 +1,4 @@
-// Package backoff computes the pauses between the attempts of a retry loop.
+// Package backoff computes the pauses between the attempts of a retry loop, and estimates latencies.
 package backoff
 
 import (

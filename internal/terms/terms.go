@@ -235,7 +235,7 @@ const DefaultSpace = "uid"
 const GeneratorSpace = "conv"
 
 // DefaultSpaces returns the layout of the spaces uid and conv, both ordinary. The default of the spaces
-// setting is spaceconf.Default, in which conv is exact.
+// setting is DefaultSpaceTexts, in which conv is exact.
 func DefaultSpaces() []Space {
 	return []Space{
 		{ID: 1, Name: DefaultSpace, Kind: KindUID, MaxUID: DefaultMaxUID},

@@ -7,8 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/setfacts"
-	"github.com/seqsvr/seqsvr/node/health"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -38,7 +37,7 @@ type ConsoleSet struct {
 	Sections     uint32         `json:"sections"`
 	Unowned      uint32         `json:"unowned"`
 	Moving       uint32         `json:"moving"`
-	Facts        setfacts.Facts `json:"facts"`
+	Facts        health.Facts   `json:"facts"`
 	Said         health.Set     `json:"-"`
 }
 
@@ -89,7 +88,7 @@ func ConsoleSetOf(said health.Set) ConsoleSet {
 	s := ConsoleSet{
 		Name: said.Name, Ranges: append([]string{}, said.Ranges...), Stores: []ConsoleStore{}, Allocs: []ConsoleAlloc{},
 		RouteVersion: said.RouteVersion, Sections: said.Sections, Unowned: said.Unowned, Moving: said.Moving, Said: said,
-		Facts: setfacts.Of(&said, time.Now()),
+		Facts: health.FactsOf(&said, time.Now()),
 	}
 	for _, n := range said.Stores {
 		s.Stores = append(s.Stores, ConsoleStore{ID: n.Id, Addr: n.Addr, Role: n.Role, Applied: n.Applied, LastContactMS: n.LastContactMs, Silent: said.IsSilent(n), Disk: diskOf(n)})

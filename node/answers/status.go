@@ -4,8 +4,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/setfacts"
-	"github.com/seqsvr/seqsvr/node/health"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -44,8 +43,8 @@ type Set struct {
 	// Differ is a message that is set if the stores' copies of the counters do not match.
 	Differ string `json:"differ,omitempty"`
 	// Backup is the state of the leader's automatic backups, or nil if they are disabled.
-	Backup *Backup        `json:"backup,omitempty"`
-	Facts  setfacts.Facts `json:"facts"`
+	Backup *Backup      `json:"backup,omitempty"`
+	Facts  health.Facts `json:"facts"`
 	// Said is the Set's original status report, from which the other fields are derived.
 	Said health.Set `json:"-"`
 }
@@ -145,7 +144,7 @@ func StatusOf(rep *seqpb.StatusReply, moves []Move) *Status {
 			RouteVersion: s.RouteVersion, Sections: s.Sections, Unowned: s.Unowned, Moving: s.Moving,
 			ClusterVersion: max(1, s.ClusterVersion), Closed: s.Closed, Differ: s.Differ, Backup: backupOf(s), Said: health.Set{SetStatus: s},
 		}
-		set.Facts = setfacts.Of(&set.Said, time.Now())
+		set.Facts = health.FactsOf(&set.Said, time.Now())
 		for _, n := range s.Stores {
 			set.Stores = append(set.Stores, Store{
 				ID: n.Id, Addr: n.Addr, RaftAddr: n.RaftAddr, Role: n.Role, Applied: n.Applied, Voter: n.Voter,

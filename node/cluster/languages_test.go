@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -34,7 +34,7 @@ func TestExamplesInOtherLanguagesAllocate(t *testing.T) {
 	}
 	o := Options{Allocs: 2}
 	o.HTTP = "127.0.0.1:0"
-	o.Spaces = spaceconf.Development()
+	o.Spaces = terms.DevelopmentSpaceTexts()
 	c := start(t, o)
 	ports := strings.NewReplacer("localhost:7100", c.Endpoints().RPC, "localhost:7180", c.Endpoints().HTTP)
 	next := 1

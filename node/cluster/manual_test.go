@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -28,7 +28,7 @@ func TestCommandsInDocumentationRunSuccessfully(t *testing.T) {
 	bin, work := testenv.Binaries(t, "storesvr", "allocsvr", "seqctl"), t.TempDir()
 	o := Options{Allocs: 2}
 	o.Sets, o.Stores, o.HTTP, o.Redis = 2, 1, "127.0.0.1:0", "127.0.0.1:0"
-	o.Spaces = spaceconf.Development()
+	o.Spaces = terms.DevelopmentSpaceTexts()
 	at := start(t, o).Endpoints()
 	_, redisPort, _ := net.SplitHostPort(at.Redis)
 	ports := strings.NewReplacer("localhost:7180", at.HTTP, "-p 7379", "-p "+redisPort)

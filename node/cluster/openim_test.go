@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
@@ -36,7 +36,7 @@ redis-cli -u "$REDIS_URL" set SEQ_TIME:si_1_2 1
 func TestOpenIMRecoversItsCountersAndGoesBack(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedPrograms(t, "mongod", "mongoexport", "mongoimport", "redis-cli", "jq")
-	spaces, err := spaceconf.Parse([]string{"openim:name:exact"})
+	spaces, err := terms.ParseSpaces([]string{"openim:name:exact"})
 	must(t, err)
 	lost := start(t, Options{Stores: 1, Allocs: 1, Spaces: spaces}).Endpoints().RPC
 	empty, err := Start(Options{Dir: MemoryDir(t), Stores: 1, Allocs: 1, Store: func(c *node.StoreConfig) { c.FoundClosed = true }})

@@ -10,9 +10,9 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/certs/certstest"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
-	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 

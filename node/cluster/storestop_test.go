@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/watchdog"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -25,7 +25,7 @@ func TestStoreGetsMoreTimeToStopWhileSectionsAreReleased(t *testing.T) {
 	// The store waits for this node's sections, while the other node releases its own.
 	c.Alloc(1).Kill()
 
-	ctx, cancel := watchdog.WithTimeout(context.Background(), limit)
+	ctx, cancel := notify.WithWatchdog(context.Background(), limit)
 	begin, stopped := time.Now(), make(chan error)
 	go func() { stopped <- c.Store(0).Shutdown(ctx) }()
 	defer func() {
@@ -34,7 +34,7 @@ func TestStoreGetsMoreTimeToStopWhileSectionsAreReleased(t *testing.T) {
 	}()
 	testenv.Eventually(t, time.Minute, "the time starts again", func() bool {
 		elapsed := time.Since(begin)
-		left, _ := watchdog.Left(ctx)
+		left, _ := notify.WatchdogLeft(ctx)
 		return elapsed+left > limit
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"github.com/seqsvr/seqsvr/internal/repeatlog"
+	"github.com/seqsvr/seqsvr/internal/logs"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 )
 
@@ -56,7 +56,7 @@ func (l *Log) Logger() (*zap.Logger, error) {
 		c.Encoding = "console"
 		c.EncoderConfig.EncodeLevel = zapcore.CapitalLevelEncoder
 	}
-	return c.Build(zap.WrapCore(repeatlog.Wrap))
+	return c.Build(zap.WrapCore(logs.FoldRepeats))
 }
 
 type endpoint struct {

@@ -10,8 +10,7 @@ import (
 	"syscall"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/cgroup"
-	"github.com/seqsvr/seqsvr/internal/storemem"
+	"github.com/seqsvr/seqsvr/internal/memory"
 	"github.com/seqsvr/seqsvr/internal/wire/connlimit"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
@@ -78,7 +77,7 @@ func checkDescriptors(k *Keys) {
 
 // checkMemory warns if the named settings allow more memory than the machine is known to have.
 func checkMemory(k *Keys, settings string, mb int) {
-	if machineMB := int(storemem.MachineBytes() >> 20); machineMB != 0 && mb > machineMB {
+	if machineMB := int(memory.MachineBytes() >> 20); machineMB != 0 && mb > machineMB {
 		*k.warnings = append(*k.warnings, fmt.Errorf(
 			"%s is %d, but this machine or container has %d MB, so the node can run out of memory under load", settings, mb, machineMB))
 	}
@@ -217,8 +216,8 @@ func checkNotDev(dir string) error {
 
 // defaultStoreMemory returns the default of store_memory_mb. It warns if a limit may have been missed.
 func defaultStoreMemory(k *Keys, arenaMB int) int {
-	mb := storemem.ForMachine(storemem.MachineBytes(), arenaMB)
-	if _, err := cgroup.MemoryLimit(); err != nil {
+	mb := memory.ForMachine(memory.MachineBytes(), arenaMB)
+	if _, err := memory.CgroupLimit(); err != nil {
 		k.warn("store-memory-mb", "the default of %d may exceed a memory limit that cannot be read (%v): set it", mb, err)
 	}
 	return mb

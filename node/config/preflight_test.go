@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/seqsvr/seqsvr/internal/storemem"
+	"github.com/seqsvr/seqsvr/internal/memory"
 )
 
 func TestStandaloneServersRejectTwoListenersOnOnePort(t *testing.T) {
@@ -27,7 +27,7 @@ func TestStandaloneServersRejectTwoListenersOnOnePort(t *testing.T) {
 }
 
 func TestMemorySettingsAboveTheMachinesMemoryCauseWarning(t *testing.T) {
-	machineMB := int(storemem.MachineBytes() >> 20)
+	machineMB := int(memory.MachineBytes() >> 20)
 	for _, total := range []int{machineMB, machineMB + 1} {
 		store, alloc, combined := &StoreSvr{}, &AllocSvr{}, &Combined{}
 		for _, c := range []interface {

@@ -7,8 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/internal/lease"
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
-	"github.com/seqsvr/seqsvr/internal/storemem"
+	"github.com/seqsvr/seqsvr/internal/memory"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr"
@@ -73,7 +72,7 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&c.FreezeTimeout, "freeze-timeout", sets.FreezeTimeoutDefault, "how long a migration chunk may stay frozen before this Set serves it again")
 	fs.IntVar(&c.PartKeys, "part-keys", sets.PartKeysDefault, "approximate number of keys per migration chunk")
 	fs.Uint32Var(&c.Sections, "sections", storesvr.DefaultSections, "number of sections, fixed at bootstrap")
-	fs.StringSliceVar(&c.Spaces, "spaces", spaceconf.Texts(spaceconf.Default()), spaceconf.Help)
+	fs.StringSliceVar(&c.Spaces, "spaces", terms.SpaceTexts(terms.DefaultSpaceTexts()), terms.SpacesHelp)
 	fs.DurationVar(&c.LeaseTTL, "lease-ttl", lease.DefaultTTL, "how long an AllocSvr may serve without hearing from the leader")
 	fs.DurationVar(&c.RaftTimeout, "raft-timeout", storesvr.DefaultRaftTimeout, "Raft election timeout; at most a fifth of lease_ttl, which also caps the default")
 	fs.DurationVar(&c.StopTimeout, "stop-timeout", 10*time.Second, "how long a shutdown may go on without progress")
@@ -137,8 +136,8 @@ func (c *StoreSvr) Check(k *Keys) error {
 	if c.StoreMemoryMB == 0 {
 		c.StoreMemoryMB = defaultStoreMemory(k, 0)
 	}
-	if mb := c.StoreMemoryMB; mb < storemem.MinMB || mb > storemem.MaxMB {
-		add(k.Problem("store-memory-mb", "%d is outside [%d, %d]", mb, storemem.MinMB, storemem.MaxMB))
+	if mb := c.StoreMemoryMB; mb < memory.MinMB || mb > memory.MaxMB {
+		add(k.Problem("store-memory-mb", "%d is outside [%d, %d]", mb, memory.MinMB, memory.MaxMB))
 	}
 	if c.SnapshotThreshold < 1 {
 		add(k.Problem("snapshot-threshold", "must be at least 1"))
@@ -147,7 +146,7 @@ func (c *StoreSvr) Check(k *Keys) error {
 		add(k.Problem("trailing-logs", "must be at least %d: a follower whose acknowledgments were lost needs that many entries to resynchronize with the leader", trailingLogsMin))
 	}
 	var err error
-	if c.SpaceList, err = spaceconf.Parse(c.Spaces); err != nil {
+	if c.SpaceList, err = terms.ParseSpaces(c.Spaces); err != nil {
 		add(k.Problem("spaces", "%v", err))
 	}
 	add(c.checkPeers(k)...)

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -45,7 +45,7 @@ func (d directory) record(ctx context.Context, e *seqpb.Event) error {
 	defer d.recording.Unlock()
 	known := false
 	err := d.group.Read(func(st *state.State) {
-		known = jumps.IsJob(e.Kind) && slices.ContainsFunc(st.Events.List, func(old state.Event) bool {
+		known = terms.IsJob(e.Kind) && slices.ContainsFunc(st.Events.List, func(old state.Event) bool {
 			return old.Kind == e.Kind && old.About == e.About && old.User == e.User
 		})
 	})

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/setfacts"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -66,7 +66,7 @@ func (o overview) fillHealth(ctx context.Context, s *seqpb.SetSummary) {
 			own = set
 		}
 	}
-	setfacts.FillSummary(s, own)
+	health.FillSummary(s, own)
 }
 
 // statusOf queries all stores of a Set concurrently and returns the most complete reply.

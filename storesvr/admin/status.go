@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -152,7 +151,7 @@ func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 		r.UploadAgeMs = uint64(max(1, time.Since(made).Milliseconds()))
 	}
 	if m.Genesis.Sections != 0 {
-		r.SpaceUnmet = spaceconf.Unmet(o.cfg.Spaces, m.Spaces())
+		r.SpaceUnmet = terms.UnmetSpaces(o.cfg.Spaces, m.Spaces())
 	}
 	if o.cfg.Missing != nil {
 		r.DataMissing = o.cfg.Missing()

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/storemem"
+	"github.com/seqsvr/seqsvr/internal/memory"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -21,7 +21,7 @@ func BenchmarkSteadyState(b *testing.B) {
 		hash := rand.NewPCG(n, 1)
 		return terms.Key{Space: 2, Hi: hash.Uint64(), Lo: hash.Uint64() | 1}
 	}
-	s := openTest(b, b.TempDir(), Options{HardKeys: storemem.DirtyKeys(8 << 10), Spread: func() float64 { return 0.5 }})
+	s := openTest(b, b.TempDir(), Options{HardKeys: memory.DirtyKeys(8 << 10), Spread: func() float64 { return 0.5 }})
 	meta, index := testMeta(), uint64(0)
 	update := func(keys []terms.Key) {
 		s.ReadAhead(slices.Values(keys))

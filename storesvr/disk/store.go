@@ -15,7 +15,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/seqsvr/seqsvr/internal/storemem"
+	"github.com/seqsvr/seqsvr/internal/memory"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -53,7 +53,7 @@ type Counts struct {
 	Flushes     atomic.Int64
 }
 
-var defaultHardKeys = storemem.DirtyKeys(storemem.DefaultMB)
+var defaultHardKeys = memory.DirtyKeys(memory.DefaultMB)
 
 // Store implements state.Keys on state.db. Only the apply goroutine may call Put, PutGaps, Delete,
 // Commit, Snapshot and Restore. Any goroutine may call Get, Gaps and Cut. On an I/O error or

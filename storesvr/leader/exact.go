@@ -6,7 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
@@ -70,7 +70,7 @@ func (t settler) recall(sp terms.Space) (found bool, err error) {
 			return !page.Meta.Owns(kr.Key) || !page.Meta.Reserved(kr.Key, kr.Record)
 		})
 		found = found || len(held) > 0
-		err = bulk.Each(t.ctx, &t.l.throttle, held, func(piece []disk.KeyRecord) error { return t.recallPiece(&page.Meta, piece) })
+		err = admission.EachPiece(t.ctx, &t.l.throttle, held, func(piece []disk.KeyRecord) error { return t.recallPiece(&page.Meta, piece) })
 		if err != nil {
 			return false, err
 		}

@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
@@ -228,7 +228,7 @@ func (p *settlement) endEpochs() error {
 	for _, u := range slices.SortedFunc(maps.Keys(p.todo), compareUnclean) {
 		steps = append(steps, state.Settle{Section: u.section, Epoch: u.epoch, Done: true})
 	}
-	for piece := range slices.Chunk(steps, bulk.PieceKeys) {
+	for piece := range slices.Chunk(steps, admission.PieceKeys) {
 		if err := p.commit(piece); err != nil {
 			return err
 		}

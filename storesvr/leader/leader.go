@@ -11,10 +11,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -96,11 +95,11 @@ type Leader struct {
 	streamsN chan struct{}
 	executes chan struct{}
 	combiner *combiner
-	throttle bulk.Throttle
+	throttle admission.Throttle
 }
 
 // Throttle returns the throttle of the bulk work that this store proposes.
-func (l *Leader) Throttle() *bulk.Throttle { return &l.throttle }
+func (l *Leader) Throttle() *admission.Throttle { return &l.throttle }
 
 // Store implements the Store service, which AllocSvrs call.
 type Store struct{ *Leader }
@@ -304,13 +303,13 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 	if both != 0 && (both < least || !slices.EqualFunc(spaces[:both], now[:both], func(a, b terms.Space) bool { return a.Layout() == b.Declared() })) {
 		return fmt.Errorf("spaces: this node's configuration says %v, but the cluster has %v, which cannot change: correct it", spaces, now)
 	}
-	if unmet := spaceconf.Unmet(spaces[:both], now); unmet != "" {
+	if unmet := terms.UnmetSpaces(spaces[:both], now); unmet != "" {
 		l.log.Warn("the spaces setting applies only at bootstrap, so no space is switched", zap.String("difference", unmet))
 	}
 	if len(spaces) > both {
 		// An unknown space is not an error, because this node's state may be out of date.
 		l.log.Warn("the configuration has spaces that this node does not know of: if seqctl space list does not show "+
-			"them either, add them with seqctl space add", zap.Strings("spaces", spaceconf.Texts(spaces[both:])))
+			"them either, add them with seqctl space add", zap.Strings("spaces", terms.SpaceTexts(spaces[both:])))
 	}
 	if m.Lease != 0 && m.Lease != l.cfg.LeaseTTL {
 		l.log.Warn("lease_ttl applies only when a set is bootstrapped: change the lease duration with seqctl lease",

@@ -1,7 +1,7 @@
 package leader
 
 import (
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/placement"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -14,7 +14,7 @@ const (
 	loadingKeysMax = 1 << 20
 	// movingKeysMax is how many keys may be between two owners before no further handover starts. If
 	// the next owner lacks room, the stores must release each of them before its section is served.
-	movingKeysMax = 4 * bulk.IdleKeys
+	movingKeysMax = 4 * admission.IdleKeys
 )
 
 // loading returns how many packed sections have an owner that does not serve them yet, and each such
@@ -59,7 +59,7 @@ func (s *situation) paceLoads(d *decision) {
 func (s *situation) paceHandovers(d *decision, sections []placement.Section, awaited bool) {
 	limit := uint64(movingKeysMax)
 	if s.callersWait && !awaited {
-		limit = bulk.BusyKeys
+		limit = admission.BusyKeys
 	}
 	// A new leader knows no section's size until its owner's first heartbeat.
 	weight := func(sec *placement.Section) uint64 {

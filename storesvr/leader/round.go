@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/clock"
-	"github.com/seqsvr/seqsvr/internal/storemem"
+	"github.com/seqsvr/seqsvr/internal/memory"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/requestlog"
@@ -49,8 +49,8 @@ func (l *Leader) newRound() (state.Round, error) {
 			round.RequestsMax = min(capacity, st.Requests.Capacity)
 		}
 		round.AgeMS = t.age.read(&st.Requests, l.cfg.Clock.Now())
-		young := st.Generated.LenSince(round.AgeMS - storemem.GeneratedKept.Milliseconds())
-		round.GeneratedMax = storemem.GeneratedIDs(round.RequestsMax, uint64(st.Requests.Len()), uint64(young))
+		young := st.Generated.LenSince(round.AgeMS - memory.GeneratedKept.Milliseconds())
+		round.GeneratedMax = memory.GeneratedIDs(round.RequestsMax, uint64(st.Requests.Len()), uint64(young))
 	})
 	return round, err
 }

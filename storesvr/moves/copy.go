@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -95,7 +95,7 @@ func (v *mover) copyOf(m *sets.Move) (*chunkCopy, error) {
 
 // importAll sends records to the target Set. When it opens a new migration chunk, it sends a
 // command even if there are no records, so that the target learns of the chunk.
-func (v *mover) importAll(throttle *bulk.Throttle, s *chunkCopy, records []state.KeyedRecord, open bool) error {
+func (v *mover) importAll(throttle *admission.Throttle, s *chunkCopy, records []state.KeyedRecord, open bool) error {
 	send := func(chunk []state.KeyedRecord) error {
 		return v.command(v.to, state.Import{
 			Move: v.id, Part: s.part, Range: s.r, From: v.from, Records: chunk,
@@ -109,7 +109,7 @@ func (v *mover) importAll(throttle *bulk.Throttle, s *chunkCopy, records []state
 }
 
 // sendChunks sends records in commands that fit the size limits, as fast as the throttle allows.
-func sendChunks(ctx context.Context, throttle *bulk.Throttle, records []state.KeyedRecord, send func([]state.KeyedRecord) error) error {
+func sendChunks(ctx context.Context, throttle *admission.Throttle, records []state.KeyedRecord, send func([]state.KeyedRecord) error) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var sending sync.WaitGroup
@@ -166,7 +166,7 @@ func (v *mover) syncAndCompare(s *chunkCopy) error {
 	// Without records, the comparison could not tell that the target has lost the chunk with its data.
 	announce := advanced || len(now.records) == 0
 	// Callers wait for the frozen keys, so these records take a throttle that never shrinks.
-	if err := v.importAll(&bulk.Throttle{}, s, changedRecords(s.records, now.records), announce); err != nil {
+	if err := v.importAll(&admission.Throttle{}, s, changedRecords(s.records, now.records), announce); err != nil {
 		return err
 	}
 	if err := v.copyRequests(s); err != nil {

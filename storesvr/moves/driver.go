@@ -11,8 +11,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/backoff"
-	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/diskroom"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/sets"
@@ -106,7 +106,7 @@ type mover struct {
 	prog     *progress
 
 	// throttle paces the copying of records. It gives way to the callers of both Sets.
-	throttle bulk.Throttle
+	throttle admission.Throttle
 	room     diskBudget
 
 	// setsChecked is set once checkSets has passed.

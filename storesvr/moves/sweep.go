@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/diskroom"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -121,7 +121,7 @@ func (d *driver) sweep(own []sets.Range) (swept int, err error) {
 				return swept, err
 			}
 			after, done = page.Next, page.Done
-			err = bulk.Each(d.ctx, svc.leader.Throttle(), page.Records, d.deleteRecords)
+			err = admission.EachPiece(d.ctx, svc.leader.Throttle(), page.Records, d.deleteRecords)
 			if errors.Is(err, errRangesChanged) {
 				return swept, nil // the caller starts over
 			}

@@ -6,9 +6,9 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/logs"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/raftnode/zaplog"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -96,7 +96,7 @@ func (g *Group) raftConfig() *raft.Config {
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
 	c.NotifyCh = g.leadership
-	c.Logger = zaplog.New(g.log.Named("raft"))
+	c.Logger = logs.HCLog(g.log.Named("raft"))
 	return c
 }
 

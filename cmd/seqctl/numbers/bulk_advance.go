@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/jumps"
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // ImportJSON is the JSON summary of an import: how many counters had each outcome.
@@ -50,7 +50,7 @@ type Advancer struct {
 	// Total is the expected number of counters, or 0 if it is unknown.
 	Total uint64
 	// Job makes all advances one entry of the audit log.
-	Job jumps.Job
+	Job terms.Job
 
 	batch []client.Target
 	// Batches that must be applied, in order, before the current batch.
@@ -125,7 +125,7 @@ func (r *Advancer) runBatch(ctx context.Context, earlier [][]client.Target, batc
 	if r.dry {
 		results, err = r.preview(ctx, batch)
 	} else {
-		results, err = r.advance(jumps.WithOrigin(ctx, jumps.Origin{Job: r.Job}), earlier, batch)
+		results, err = r.advance(terms.WithOrigin(ctx, terms.Origin{Job: r.Job}), earlier, batch)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -18,7 +18,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/counterfile"
 	"github.com/seqsvr/seqsvr/cmd/internal/spool"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -349,7 +348,7 @@ func (im *importing) write(ctx context.Context) error {
 	for _, s := range im.spaces {
 		highest = max(highest, s.largest.Number)
 	}
-	im.advancer.Job = jumps.NewJob(jumps.Import, fmt.Sprintf("%d counters, up to %d", im.spool.Count-im.repeated, highest))
+	im.advancer.Job = terms.NewJob(terms.Import, fmt.Sprintf("%d counters, up to %d", im.spool.Count-im.repeated, highest))
 	lacksRoom, stopWatching := im.watchRoom(ctx)
 	err := im.eachTarget(func(t client.Target) error {
 		if full := lacksRoom.Load(); full != nil {

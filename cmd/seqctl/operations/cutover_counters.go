@@ -6,18 +6,17 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 type clusterCounters struct {
 	*client.Client
-	job jumps.Job
+	job terms.Job
 }
 
 func dialCounters(ctx context.Context, a *app.App) (clusterCounters, error) {
 	cl, err := a.Connect(ctx)
-	return clusterCounters{cl, jumps.NewJob(jumps.Cutover, "counters copied from Redis")}, err
+	return clusterCounters{cl, terms.NewJob(terms.Cutover, "counters copied from Redis")}, err
 }
 
 func (c clusterCounters) Spaces(context.Context) ([]terms.Space, error) {
@@ -38,7 +37,7 @@ func (c clusterCounters) Advance(ctx context.Context, items []*dispatch.Item) er
 		// Redis has issued these numbers, so no limit may keep a counter below them.
 		targets[i] = client.Target{Key: client.In(it.Space.Name, it.Text()), To: int64(it.To), Issued: it.Issued, Force: true}
 	}
-	results, err := c.AdvanceMany(jumps.WithOrigin(ctx, jumps.Origin{Job: c.job}), targets)
+	results, err := c.AdvanceMany(terms.WithOrigin(ctx, terms.Origin{Job: c.job}), targets)
 	if err != nil {
 		return app.Failed(err)
 	}

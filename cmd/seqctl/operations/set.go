@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/internal/brief"
-	"github.com/seqsvr/seqsvr/internal/setfacts"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -85,7 +85,7 @@ func listWithoutDirectory(ctx context.Context, a *app.App, failure error) error 
 		for i := range view.Sets {
 			if s := &view.Sets[i]; s.Name == row.Name && !noneAnswers(s) {
 				row.Directory = s.Said.Directory
-				setfacts.FillSummary(row, s.Said.SetStatus)
+				health.FillSummary(row, s.Said.SetStatus)
 			}
 		}
 		rep.Sets = append(rep.Sets, row)

@@ -14,9 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
 	"github.com/seqsvr/seqsvr/internal/brief"
-	"github.com/seqsvr/seqsvr/internal/setfacts"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/node/health"
 )
 
 func StatusCommand(a *app.App) *cobra.Command {
@@ -127,7 +126,7 @@ func printStatus(a *app.App, j *answers.Status, inFull bool) {
 				a.BadIf(s.Unowned > 0, fmt.Sprintf("%d unowned", s.Unowned)), s.Moving, s.RouteVersion)
 		}
 		if len(s.Ranges) > 0 {
-			printFact(a, setfacts.Line{Label: "owns", Text: brief.Ranges(s.Ranges)})
+			printFact(a, health.Line{Label: "owns", Text: brief.Ranges(s.Ranges)})
 		}
 		for _, l := range s.Facts.Summary {
 			printFact(a, l)
@@ -138,7 +137,7 @@ func printStatus(a *app.App, j *answers.Status, inFull bool) {
 	}
 }
 
-func printFact(a *app.App, l setfacts.Line) {
+func printFact(a *app.App, l health.Line) {
 	fmt.Fprintf(&a.Out, "  %-13s  %s\n", l.Label, a.BadIf(l.Warn, l.Text))
 }
 

@@ -8,9 +8,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/brief"
-	"github.com/seqsvr/seqsvr/internal/setfacts"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/node/health"
 )
 
 // setsInOrder returns the Sets in the order in which people expect them. JSON keeps its alphabetical order.
@@ -45,13 +44,13 @@ func printProblems(a *app.App, problems []health.Problem) {
 // printOverview prints what the Sets have in common, and then one line for each Set.
 func printOverview(a *app.App, all []answers.Set, problems []health.Problem) {
 	fmt.Fprintf(&a.Out, "\n%d Sets; seqctl status --set NAME shows one in full\n", len(all))
-	var facts []setfacts.Named
+	var facts []health.Named
 	for i := range all {
 		if !noneAnswers(&all[i]) {
-			facts = append(facts, setfacts.Named{Set: all[i].Name, Facts: all[i].Facts})
+			facts = append(facts, health.Named{Set: all[i].Name, Facts: all[i].Facts})
 		}
 	}
-	for _, line := range setfacts.Common(facts) {
+	for _, line := range health.Common(facts) {
 		printFact(a, line)
 	}
 	t := app.NewTable("SET", "STATE", ">STORES", ">ALLOCSVRS", ">TOLERATES", ">KEYS", ">RATE/S", ">?STORED", "OWNS")

@@ -14,8 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
-	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
-	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
@@ -23,7 +22,7 @@ func (r *restoring) advanceAll(ctx context.Context) error {
 		return err
 	}
 	defer cl.Close()
-	job := jumps.NewJob(jumps.Restore, fmt.Sprintf("%d counters as of %s, with a margin of %d%s",
+	job := terms.NewJob(terms.Restore, fmt.Sprintf("%d counters as of %s, with a margin of %d%s",
 		r.Keys, r.made.Format(time.RFC3339), r.Margin, r.counters.Exception()))
 	advance := func(what string, total uint64, queue func(*numbers.Advancer) error) (numbers.ImportJSON, error) {
 		to := numbers.NewAdvancer(r.App, cl, what, false)

@@ -4,13 +4,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/missingranges"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func (o *overview) assessHealth(s *answers.Console, missing missingranges.BySet) {
+func (o *overview) assessHealth(s *answers.Console, missing health.RangesBySet) {
 	if o.leases == nil {
 		o.leases = map[string]time.Time{}
 	}
@@ -21,7 +20,7 @@ func (o *overview) assessHealth(s *answers.Console, missing missingranges.BySet)
 	}
 	known, moves := reportsOf(s)
 	s.Problems = []string{}
-	s.Advice = slices.Insert(health.Problems(known, moves, now), 0, missingranges.Problems(missing)...)
+	s.Advice = slices.Insert(health.Problems(known, moves, now), 0, health.MissingProblems(missing)...)
 	for _, p := range s.Advice {
 		s.Problems = append(s.Problems, p.What)
 	}

@@ -7,10 +7,9 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/missingranges"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/node/internal/httpd"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -43,7 +42,7 @@ func (a *API) status(w http.ResponseWriter, r *http.Request) error {
 		s, missing, err := a.collectStatus(r.Context())
 		if suspected := missing; len(suspected) > 0 {
 			s, missing, err = a.collectStatus(r.Context())
-			missing = missingranges.Confirmed(suspected, missing)
+			missing = health.ConfirmedMissing(suspected, missing)
 		}
 		if err != nil {
 			return notAllocated(err)
@@ -77,7 +76,7 @@ func cookieUser(r *http.Request) string {
 
 // collectStatus queries all Sets concurrently. For a Set without a leader it uses the remaining
 // stores' reports, or else the route table. It also returns the ranges that no Set seems to hold.
-func (a *API) collectStatus(ctx context.Context) (*answers.Console, missingranges.BySet, error) {
+func (a *API) collectStatus(ctx context.Context) (*answers.Console, health.RangesBySet, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	c, err := a.cfg.Client(ctx)
@@ -85,7 +84,7 @@ func (a *API) collectStatus(ctx context.Context) (*answers.Console, missingrange
 		return nil, nil, err
 	}
 	t := c.Routes()
-	assigned := missingranges.BySet{sets.Unassigned: health.Assigned(t, sets.Unassigned)}
+	assigned := health.RangesBySet{sets.Unassigned: health.Assigned(t, sets.Unassigned)}
 	s := &answers.Console{Cluster: t.Cluster, ClusterID: t.ClusterID, MapVersion: t.Map.Version, Moves: []answers.ConsoleMove{}}
 	var asked sync.WaitGroup
 	asked.Go(func() { s.Sets = a.collectSets(ctx, t.Sets) })
@@ -103,7 +102,7 @@ func (a *API) collectStatus(ctx context.Context) (*answers.Console, missingrange
 		}
 	}
 	known, moves := reportsOf(s)
-	return s, missingranges.Find(assigned, known, moves), nil
+	return s, health.FindMissing(assigned, known, moves), nil
 }
 
 // collectSets queries the given Sets concurrently, and returns their status in the same order.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -114,7 +113,7 @@ func (dial SDK) diff(ctx context.Context, items []*dispatch.Item) error {
 }
 
 func (dial SDK) Advance(ctx context.Context, items []*dispatch.Item) error {
-	ctx = jumps.WithOrigin(ctx, jumps.Origin{Forwarded: true})
+	ctx = terms.WithOrigin(ctx, terms.Origin{Forwarded: true})
 	return forward(ctx, dial, items, (*client.Client).AdvanceMany, func(it *dispatch.Item) client.Target {
 		t := client.Target{Key: keyOf(it), To: int64(it.To), IfNone: it.IfNone, Issued: it.Issued, Force: it.Force}
 		if it.Hashed() {

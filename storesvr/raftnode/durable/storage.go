@@ -10,12 +10,12 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/logs"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
-	"github.com/seqsvr/seqsvr/storesvr/raftnode/zaplog"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -112,7 +112,7 @@ func OpenDisk(dir string, want disk.Identity, log *zap.Logger, o disk.Options) (
 	if err != nil {
 		return Storage{}, err
 	}
-	snaps, err := snapshots.Open(dir, SnapshotsRetained, zaplog.New(log.Named("snapshots")))
+	snaps, err := snapshots.Open(dir, SnapshotsRetained, logs.HCLog(log.Named("snapshots")))
 	if err != nil {
 		return Storage{}, errors.Join(err, d.Close())
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/seqsvr/seqsvr/internal/latency"
+	"github.com/seqsvr/seqsvr/internal/backoff"
 )
 
 const (
@@ -29,7 +29,7 @@ type Disk struct {
 	writing bool
 	// since is when the current write began, or when the last one ended.
 	since   time.Time
-	typical latency.Estimate
+	typical backoff.Latency
 	// slowWrites counts the latest writes that were all slow. The first of them began at slowSince.
 	slowWrites int
 	slowSince  time.Time
@@ -58,7 +58,7 @@ func (d *Disk) begin() {
 	defer d.mu.Unlock()
 	if time.Since(d.since) >= probeAfter {
 		// Writes this rare would take minutes to outweigh the older ones.
-		d.typical = latency.Estimate{}
+		d.typical = backoff.Latency{}
 	}
 	d.writing, d.since = true, time.Now()
 }

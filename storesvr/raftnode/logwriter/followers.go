@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/seqsvr/seqsvr/internal/latency"
+	"github.com/seqsvr/seqsvr/internal/backoff"
 )
 
 // A leader gives way only if the others could elect one of themselves and commit sooner without it.
@@ -39,7 +39,7 @@ type Followers struct {
 
 type follower struct {
 	// roundTrip measures heartbeats, which need no disk, and appends the requests with entries.
-	roundTrip, appends latency.Estimate
+	roundTrip, appends backoff.Latency
 	// distance is the shortest round trip of the heartbeats that the follower has answered.
 	heartbeats int
 	distance   time.Duration

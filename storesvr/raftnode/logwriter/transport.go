@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/seqsvr/seqsvr/internal/latency"
+	"github.com/seqsvr/seqsvr/internal/backoff"
 )
 
 // campaignWriteMax is how long a write may be in progress on a node that asks for votes. A node whose
@@ -39,7 +39,7 @@ type Transport struct {
 	mu sync.Mutex
 	// heartbeatAt is when the last heartbeat arrived, and heartbeatGaps measures the times between them.
 	heartbeatAt   time.Time
-	heartbeatGaps latency.Estimate
+	heartbeatGaps backoff.Latency
 }
 
 var _ Network = (*Transport)(nil)

@@ -13,10 +13,10 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/logs"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/wire/connlimit"
 	"github.com/seqsvr/seqsvr/internal/wire/tcp"
-	"github.com/seqsvr/seqsvr/storesvr/raftnode/zaplog"
 )
 
 const (
@@ -70,7 +70,7 @@ func NewTransport(cfg TransportConfig, listen string) (*Transport, error) {
 		layer: l,
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: l, MaxPool: PoolMax, Timeout: IOTimeout,
-			Logger: zaplog.New(cfg.Logger.Named("transport")), MsgpackUseNewTimeFormat: true,
+			Logger: logs.HCLog(cfg.Logger.Named("transport")), MsgpackUseNewTimeFormat: true,
 		}),
 	}, nil
 }

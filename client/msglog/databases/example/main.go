@@ -24,7 +24,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
-	"github.com/seqsvr/seqsvr/internal/spaceconf"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -60,7 +60,7 @@ func run(database, server string, out io.Writer) error {
 	defer db.Close()
 
 	if server == "" {
-		embedded, err := cluster.Start(cluster.Options{Dir: dir, Stores: 1, Allocs: 1, Spaces: spaceconf.Development()})
+		embedded, err := cluster.Start(cluster.Options{Dir: dir, Stores: 1, Allocs: 1, Spaces: terms.DevelopmentSpaceTexts()})
 		if err != nil {
 			return err
 		}

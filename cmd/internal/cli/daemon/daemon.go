@@ -22,7 +22,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/watchdog"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
@@ -210,7 +209,7 @@ const stopGrace = 10 * time.Second
 
 // stop gives up once the server has released no section for the given time.
 func stop(second context.Context, log *zap.Logger, r *Running, timeout time.Duration) error {
-	ctx, cancel := watchdog.WithTimeout(second, timeout)
+	ctx, cancel := notify.WithWatchdog(second, timeout)
 	defer cancel()
 	go extendStopTimeout(ctx, log)
 	stopped := make(chan error, 1)

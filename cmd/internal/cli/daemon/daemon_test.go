@@ -21,7 +21,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/watchdog"
 	"github.com/seqsvr/seqsvr/node/config"
 )
 
@@ -189,7 +188,7 @@ func TestStopGoesOnWhileItProgressesAndTellsSystemd(t *testing.T) {
 		const timeout = time.Second
 		start := time.Now()
 		err := stop(t.Context(), zap.NewNop(), &Running{Stop: func(ctx context.Context) error {
-			go watchdog.Follow(ctx, func() uint64 { return uint64(time.Since(start)) })
+			go notify.FollowWatchdog(ctx, func() uint64 { return uint64(time.Since(start)) })
 			notify.Pause(ctx, 2*(timeout+stopGrace))
 			return ctx.Err()
 		}}, timeout)

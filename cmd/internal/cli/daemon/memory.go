@@ -11,9 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
-	"github.com/seqsvr/seqsvr/internal/cgroup"
+	"github.com/seqsvr/seqsvr/internal/memory"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/storemem"
 )
 
 // resizePoll is how often a server reads its container's limit, which a resize changes in place.
@@ -40,9 +39,9 @@ var fitting sync.Once
 
 func (m Memory) follow(ctx context.Context, log *zap.Logger) {
 	if !m.HasAlloc {
-		storemem.LimitRuntime(m.StoreMB)
+		memory.LimitRuntime(m.StoreMB)
 	}
-	limit, _ := cgroup.MemoryLimit() // If the limit cannot be read, the runtime keeps its default.
+	limit, _ := memory.CgroupLimit() // If the limit cannot be read, the runtime keeps its default.
 	if m.HasAlloc && m.ArenaMB == 0 {
 		// The arena keeps the size that it gets at the start.
 		if m.ArenaMB = arena.DefaultMaxBytes >> 20; limit != 0 {
@@ -54,7 +53,7 @@ func (m Memory) follow(ctx context.Context, log *zap.Logger) {
 	}
 	go func() {
 		for notify.Pause(ctx, resizePoll) {
-			if now, err := cgroup.MemoryLimit(); err == nil && now != limit {
+			if now, err := memory.CgroupLimit(); err == nil && now != limit {
 				limit = now
 				m.fit(int(limit>>20), log)
 			}
@@ -71,12 +70,12 @@ func (m Memory) fit(containerMB int, log *zap.Logger) {
 		}
 		return
 	}
-	neededMB, fitsMB := storemem.StoreContainerMB(m.StoreMB), containerMB
+	neededMB, fitsMB := memory.StoreContainerMB(m.StoreMB), containerMB
 	if m.HasAlloc {
-		neededMB, fitsMB = storemem.ContainerMB(m.ArenaMB, m.StoreMB), containerMB-m.ArenaMB
+		neededMB, fitsMB = memory.ContainerMB(m.ArenaMB, m.StoreMB), containerMB-m.ArenaMB
 	}
 	if setsLimit {
-		debug.SetMemoryLimit(int64(storemem.RuntimeMB(containerMB, m.ArenaMB, m.StoreMB)) << 20)
+		debug.SetMemoryLimit(int64(memory.RuntimeMB(containerMB, m.ArenaMB, m.StoreMB)) << 20)
 	}
 	runtimeMB := debug.SetMemoryLimit(-1) >> 20
 	fields := []zap.Field{zap.Int64("runtime_mb", runtimeMB), zap.Int("container_mb", containerMB)}

@@ -17,10 +17,9 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
 	"github.com/seqsvr/seqsvr/internal/brief"
-	"github.com/seqsvr/seqsvr/internal/missingranges"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 )
@@ -66,13 +65,13 @@ func Ask(ctx context.Context, a *app.App) (*View, error) {
 	if v, err = ask(ctx, a); err != nil {
 		return v, err
 	}
-	v.addProblems(missingranges.Problems(missingranges.Confirmed(suspected, v.missingRanges())))
+	v.addProblems(health.MissingProblems(health.ConfirmedMissing(suspected, v.missingRanges())))
 	return v, nil
 }
 
 // missingRanges returns the ranges that the list of Sets has, but no Set's status.
-func (v *View) missingRanges() missingranges.BySet {
-	assigned := missingranges.BySet{sets.Unassigned: v.unassigned}
+func (v *View) missingRanges() health.RangesBySet {
+	assigned := health.RangesBySet{sets.Unassigned: v.unassigned}
 	for _, listed := range v.Listed {
 		assigned[listed.Name] = listed.Ranges
 	}
@@ -84,7 +83,7 @@ func (v *View) missingRanges() missingranges.BySet {
 	for i := range v.Moves {
 		moves = append(moves, v.Moves[i].Said)
 	}
-	return missingranges.Find(assigned, said, moves)
+	return health.FindMissing(assigned, said, moves)
 }
 
 func ask(ctx context.Context, a *app.App) (*View, error) {

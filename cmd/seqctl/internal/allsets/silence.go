@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
