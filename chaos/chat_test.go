@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
-	"github.com/seqsvr/seqsvr/internal/testkit/testdb"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -86,7 +86,7 @@ type chatScreen struct {
 }
 
 func newChat(t *testing.T, f *fleet) *chat {
-	db, err := sql.Open("postgres", testdb.PostgreSQL(t, "postgres", "fsync=off"))
+	db, err := sql.Open("postgres", servers.PostgreSQL(t, "postgres", "fsync=off"))
 	must(t, err)
 	t.Cleanup(func() { db.Close() })
 	db.SetMaxOpenConns(10)

@@ -6,13 +6,13 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 )
 
 // lossyProxy is a TCP proxy whose address a node advertises to clients. It can drop a reply, so
 // that the node has executed the request but the client only sees the connection close.
 type lossyProxy struct {
-	*tcpproxy.Proxy
+	*servers.Proxy
 	// While true, the proxy closes the connection instead of delivering the next reply.
 	losing atomic.Bool
 	lost   atomic.Int32
@@ -30,7 +30,7 @@ func startProxies(t *testing.T, nodes ...string) map[string]*lossyProxy {
 	t.Helper()
 	all := map[string]*lossyProxy{}
 	for _, node := range nodes {
-		all[node] = &lossyProxy{Proxy: tcpproxy.Listen(t, "127.0.0.1")}
+		all[node] = &lossyProxy{Proxy: servers.ListenProxy(t, "127.0.0.1")}
 	}
 	return all
 }

@@ -18,7 +18,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -69,7 +69,7 @@ func (e *evidence) causes() (fits []string) {
 
 func TestTheLogAndTheHookTellSevenCausesOfSlowCallsApart(t *testing.T) {
 	testenv.Long(t)
-	dir, link := cluster.MemoryDir(t), tcpproxy.Listen(t, "127.0.0.1")
+	dir, link := cluster.MemoryDir(t), servers.ListenProxy(t, "127.0.0.1")
 	diskDelay := filepath.Join(dir, "delay")
 	f := startProcesses(t, cluster.ProcessOptions{
 		LeaseTTL: productionLease, Dir: dir, Stores: 3, Allocs: 1,

@@ -14,7 +14,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
 )
 
@@ -79,8 +78,8 @@ func work(t *testing.T, c *client.Client, seconds int) (last int64) {
 }
 
 // captureDefaultLog relies on slog's default handler, which writes through package log.
-func captureDefaultLog(t *testing.T) *testlog.Buffer {
-	lines, before := &testlog.Buffer{}, log.Writer()
+func captureDefaultLog(t *testing.T) *testenv.LogBuffer {
+	lines, before := &testenv.LogBuffer{}, log.Writer()
 	log.SetOutput(lines)
 	t.Cleanup(func() { log.SetOutput(before) })
 	return lines
@@ -182,7 +181,7 @@ func TestWatchAloneNoticesAnotherCluster(t *testing.T) {
 func TestOtherClusterIsLoggedToTheDefaultLoggerUnlessTheClientHasOne(t *testing.T) {
 	for _, hasLogger := range []bool{false, true} {
 		testenv.Bubble(t, func(t *testing.T) {
-			r, byDefault, own := newRepointed(), captureDefaultLog(t), &testlog.Buffer{}
+			r, byDefault, own := newRepointed(), captureDefaultLog(t), &testenv.LogBuffer{}
 			var opts []client.Option
 			want, unwanted := byDefault, own
 			if hasLogger {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/certs/certstest"
+	"github.com/seqsvr/seqsvr/internal/testkit/certstest"
 )
 
 // connectTo makes one TLS connection to a node, and returns the user that the node sees.

@@ -17,7 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/certs/certstest"
+	"github.com/seqsvr/seqsvr/internal/testkit/certstest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node"

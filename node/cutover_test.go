@@ -18,7 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/redis/cutover"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -104,7 +104,7 @@ func (c *callerGroup) awaitProgress(t *testing.T) {
 
 func TestNumbersStayConsecutiveDuringMigrationFromRedisAndRollback(t *testing.T) {
 	testenv.Slow(t)
-	old := redistest.Start(t)
+	old := servers.StartRedis(t)
 	ctx := t.Context()
 	at := access.Cutover{ID: "1", Addr: old.Addr, Pattern: "seq:*", Names: "conv"}
 	users, err := access.Users{}.Begin(at, "key")

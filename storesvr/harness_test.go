@@ -17,7 +17,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
 	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
@@ -110,7 +109,7 @@ func testConfig(id string, n int) Config {
 
 func testLogger(t testing.TB) *zap.Logger {
 	if testing.Verbose() {
-		return testlog.New(t, zaptest.Level(zap.InfoLevel))
+		return testenv.Logger(t, zaptest.Level(zap.InfoLevel))
 	}
 	return zap.NewNop()
 }

@@ -8,12 +8,12 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/golden"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // The format must stay stable, because an upgraded binary reuses the arena of the previous version.
 func TestArenaFormatMatchesGoldenFiles(t *testing.T) {
-	g := golden.Open(t, "arena")
+	g := testenv.OpenGolden(t, "arena")
 	want := body{
 		cluster: "c", node: "a1", bootID: "boot", clusterID: "id", bootstrapID: "bootstrap",
 		session: 7, sections: 16, spaces: terms.DefaultSpaces(), pass: "secret",

@@ -9,7 +9,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 )
 
 // chat simulates a chat backend that numbers its messages. It initializes missing counters from its
@@ -55,7 +55,7 @@ func chat(t *testing.T, addr string) map[string][]int64 {
 }
 
 func TestUnmodifiedApplicationGetsSameNumbersAsFromRedis(t *testing.T) {
-	want := chat(t, redistest.Start(t).Addr)
+	want := chat(t, servers.StartRedis(t).Addr)
 	s, _ := start(t, Config{})
 	if got := chat(t, s.Addr().String()); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)

@@ -14,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -326,7 +325,7 @@ func carry(t *testing.T, n *network, each int) (released []terms.Section, arrive
 		t.Error("section 5 has a window")
 	}
 	c := NewCarrier(Config{
-		ClusterID: "c", Session: 1, Window: table, Dial: n.dial, Logger: testlog.New(t),
+		ClusterID: "c", Session: 1, Window: table, Dial: n.dial, Logger: testenv.Logger(t),
 		Sent: func(x, y int) { arrived, failed = arrived+x, failed+y },
 	})
 	start := time.Now()

@@ -8,7 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
-	"github.com/seqsvr/seqsvr/internal/testkit/testdb"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -16,7 +16,7 @@ import (
 // dependencies, so it adds none to the SDK.
 func TestMessageLogOnPostgreSQL(t *testing.T) {
 	testenv.Slow(t)
-	source := testdb.PostgreSQL(t, "postgres", "fsync=off")
+	source := servers.PostgreSQL(t, "postgres", "fsync=off")
 	logtest.Run(t, logtest.Database{Dialect: msglog.PostgreSQL, Driver: "postgres", Source: source})
 }
 
@@ -24,8 +24,8 @@ func TestSharedBodiesAndColumnsPassThroughPgBouncer(t *testing.T) {
 	testenv.Slow(t)
 	_, port, _ := net.SplitHostPort(testenv.FreeAddr(t))
 	t.Setenv("PGPORT", port)
-	testdb.PostgreSQL(t, "postgres", "fsync=off", "listen_addresses=127.0.0.1")
-	source := "postgres://test@127.0.0.1:" + testdb.PgBouncer(t, "postgres", port) + "/postgres?sslmode=disable&binary_parameters=yes"
+	servers.PostgreSQL(t, "postgres", "fsync=off", "listen_addresses=127.0.0.1")
+	source := "postgres://test@127.0.0.1:" + servers.PgBouncer(t, "postgres", port) + "/postgres?sslmode=disable&binary_parameters=yes"
 	pooled := logtest.Database{Dialect: msglog.PostgreSQL, Driver: "postgres", Source: source}
 	log, err := msglog.New(nil, msglog.Config{Dialect: msglog.PostgreSQL})
 	must(t, err)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
-	"github.com/seqsvr/seqsvr/internal/testkit/testdb"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -23,7 +23,7 @@ func TestCallsReadFewOfAMillionRows(t *testing.T) {
 
 // A fifth of the table is one conversation, and the others have 100 messages each.
 func testRowsRead(t *testing.T, rows int) {
-	source := testdb.PostgreSQL(t, "postgres", "fsync=off", "autovacuum=off")
+	source := servers.PostgreSQL(t, "postgres", "fsync=off", "autovacuum=off")
 	db := logtest.Database{Driver: "postgres", Source: source}.Open(t)
 	db.SetMaxOpenConns(1) // the connection keeps its plans
 	r := sqlRoom{t, source, db, db}

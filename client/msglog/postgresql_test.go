@@ -12,7 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
-	"github.com/seqsvr/seqsvr/internal/testkit/testdb"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -34,7 +34,7 @@ func TestSQLFileHasTheSchemaOfTheGoPackage(t *testing.T) {
 
 func TestSQLFunctions(t *testing.T) {
 	testenv.Slow(t)
-	source := testdb.PostgreSQL(t, "postgres", "fsync=off", "msglog.grace_ms=0")
+	source := servers.PostgreSQL(t, "postgres", "fsync=off", "msglog.grace_ms=0")
 	db := logtest.Database{Driver: "postgres", Source: source}.Open(t)
 	for range 2 {
 		_, err := db.Exec(functionsFile(t))

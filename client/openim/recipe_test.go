@@ -12,7 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/client/openim/internal/numbers"
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 )
 
 func TestOpenIMExampleInDocsMatchesTestedCode(t *testing.T) {
@@ -28,7 +28,7 @@ func TestOpenIMExampleInDocsMatchesTestedCode(t *testing.T) {
 }
 
 func TestOpenIMExampleReportsTimeOfLastMessage(t *testing.T) {
-	ctx, server, cluster := t.Context(), redistest.Start(t), clienttest.Listen(t, 1)
+	ctx, server, cluster := t.Context(), servers.StartRedis(t), clienttest.Listen(t, 1)
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr})
 	defer rdb.Close()
 	t.Setenv("SEQ_SERVER", cluster.Addrs()[0])

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -54,7 +54,7 @@ func TestAdvanceImportAndRestoreNeverDecreaseCounters(t *testing.T) {
 	})
 
 	t.Run("a Redis server", func(t *testing.T) {
-		old := redistest.Start(t).Addr
+		old := servers.StartRedis(t).Addr
 		_, port, _ := net.SplitHostPort(old)
 		if out, err := exec.Command("redis-cli", "-p", port, "MSET", "seq:a", "5", "seq:b", "9000000000", "42", "17", "seq:lock", "me", "other", "1").CombinedOutput(); err != nil {
 			t.Skipf("redis-cli: %v %s", err, out)

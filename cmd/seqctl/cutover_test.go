@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -18,12 +18,12 @@ import (
 type cutoverRig struct {
 	t         *testing.T
 	server    string
-	redis     *redistest.Server
+	redis     *servers.Redis
 	old, port *redis.Client
 }
 
 func newCutoverRig(t *testing.T) *cutoverRig {
-	r := &cutoverRig{t: t, redis: redistest.Start(t, "--repl-diskless-sync-delay", "0")}
+	r := &cutoverRig{t: t, redis: servers.StartRedis(t, "--repl-diskless-sync-delay", "0")}
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Sections: 8, Redis: "127.0.0.1:0", LeaseTTL: time.Minute,
 		Alloc: func(c *node.AllocConfig) { c.RedisDatabases = map[int][]string{1: {"conv"}} }})
 	r.server, r.old, r.port = c.Endpoints().RPC, r.connect(r.redis.Addr, 0), r.connect(c.Endpoints().Redis, 0)
@@ -97,7 +97,7 @@ func TestCutoverStartRunsPreflightChecks(t *testing.T) {
 	r.fails("start --redis redis://"+r.redis.Addr, "not a URL")
 	r.fails("start --db 3", "3=uid+conv")
 	r.fails("start --db 1 --pattern 10*", "1=uid+conv")
-	r.fails("start --redis "+redistest.Start(t, "--replicaof", "127.0.0.1", strings.Split(r.redis.Addr, ":")[1]).Addr, "replica")
+	r.fails("start --redis "+servers.StartRedis(t, "--replicaof", "127.0.0.1", strings.Split(r.redis.Addr, ":")[1]).Addr, "replica")
 	r.expectReply(r.old, "ACL SETUSER default -incrby", "OK")
 	r.fails("start", "INCRBY fails")
 	r.fails("", "there is no cutover")
@@ -228,7 +228,7 @@ func TestCutoverRepeatsNoNumbersAfterFailoverToStaleReplica(t *testing.T) {
 	r.expectReply(r.old, "SET seq:1 57", "OK")
 	r.succeeds("start")
 	host, port, _ := net.SplitHostPort(r.redis.Addr)
-	replica := redistest.Start(t, "--replicaof", host, port)
+	replica := servers.StartRedis(t, "--replicaof", host, port)
 	stale := r.connect(replica.Addr, 0)
 	testenv.Eventually(r.t, time.Minute, "replication", func() bool { return stale.Get(t.Context(), "seq:1").Val() == "57" })
 	r.expectReply(stale, "REPLICAOF NO ONE", "OK")
@@ -261,7 +261,7 @@ func TestCutoverSurvivesFailoverAndLossOfRedis(t *testing.T) {
 	t.Parallel()
 	r := newCutoverRig(t)
 	host, port, _ := net.SplitHostPort(r.redis.Addr)
-	replica := redistest.Start(t, "--replicaof", host, port)
+	replica := servers.StartRedis(t, "--replicaof", host, port)
 	r.expectReply(r.old, "SET seq:1 57", "OK")
 	r.succeeds("start", "here")
 	testenv.Eventually(r.t, time.Minute, "a failover", func() bool { return r.old.Do(t.Context(), "FAILOVER").Err() == nil })
@@ -285,7 +285,7 @@ func TestCutoverStartRejectsUnrelatedRedisServer(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
-	other := redistest.Start(t)
+	other := servers.StartRedis(t)
 	r.expectReply(r.old, "SET seq:1 57", "OK")
 	r.expectReply(r.connect(other.Addr, 0), "SET seq:1 7", "OK")
 	r.succeeds("start")
@@ -348,7 +348,7 @@ func TestCutoverFromRedisWithAPrivateCA(t *testing.T) {
 		expectRun(t, r.server, "", "certs init "+ca+" --cluster old", 0)
 		expectRun(t, r.server, "", "certs node r 127.0.0.1 --dir "+ca, 0)
 	}
-	old := r.connect(redistest.Start(t, "--tls-port", port, "--tls-cert-file", dir+"/r.crt", "--tls-key-file", dir+"/r.key", "--tls-auth-clients", "no").Addr, 0)
+	old := r.connect(servers.StartRedis(t, "--tls-port", port, "--tls-cert-file", dir+"/r.crt", "--tls-key-file", dir+"/r.key", "--tls-auth-clients", "no").Addr, 0)
 	r.expectReply(old, "SET seq:a 57", "OK")
 	start := "cutover start --yes --timeout 30s --pattern seq:* --redis 127.0.0.1:" + port
 	expectRun(t, r.server, "", start+" --redis-tls", 1, "--redis-ca")

@@ -15,8 +15,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/openim"
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -69,7 +68,7 @@ func hostAndPort(addr string) string { return strings.Replace(addr, ":", " ", 1)
 func TestRedisClientsContinueCountersImportedFromRedis(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	old := redistest.Start(t).Addr
+	old := servers.StartRedis(t).Addr
 	to := startImportTarget(t)
 	command := "import --redis redis://" + old
 
@@ -91,7 +90,7 @@ func TestRedisClientsContinueCountersImportedFromRedis(t *testing.T) {
 	})
 
 	t.Run("lifetimes", func(t *testing.T) {
-		old := redistest.Start(t).Addr
+		old := servers.StartRedis(t).Addr
 		expectReply(t, old, 0, "SET daily 5 EX 86400", "OK")
 		expectReply(t, old, 0, "SET lasting 5", "OK")
 		expectRun(t, to.RPC, "", "import --redis "+old, 0, "ignored the lifetime of 1 matching")
@@ -167,7 +166,7 @@ func TestImportFromRedisWithTLSAndAReadOnlyUser(t *testing.T) {
 	to := startImportTarget(t)
 	expectRun(t, to.RPC, "", "certs init "+dir+" --cluster old", 0)
 	expectRun(t, to.RPC, "", "certs node r 127.0.0.1 --dir "+dir, 0)
-	old := redistest.Start(t, "--tls-port", port, "--tls-cert-file", dir+"/r.crt", "--tls-key-file", dir+"/r.key", "--tls-ca-cert-file", dir+"/ca.crt").Addr
+	old := servers.StartRedis(t, "--tls-port", port, "--tls-cert-file", dir+"/r.crt", "--tls-key-file", dir+"/r.key", "--tls-ca-cert-file", dir+"/ca.crt").Addr
 	expectReply(t, old, 0, "ACL SETUSER reader on >s3cret ~* +@read", "OK")
 	expectReply(t, old, 0, "SET a 57", "OK")
 	command := "import --redis rediss://reader:s3cret@127.0.0.1:" + port
@@ -196,7 +195,7 @@ func startSentinel(t *testing.T, primary string) string {
 func TestImportWorksGivenRedisReplicaOrSentinelAddress(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	primary, replica := redistest.Start(t, "--repl-diskless-sync-delay", "0"), redistest.Start(t).Addr
+	primary, replica := servers.StartRedis(t, "--repl-diskless-sync-delay", "0"), servers.StartRedis(t).Addr
 	sentinel := startSentinel(t, primary.Addr)
 	expectReply(t, replica, 0, "REPLICAOF "+hostAndPort(primary.Addr), "OK")
 	to := startImportTarget(t)
@@ -215,10 +214,10 @@ func TestImportWorksGivenRedisReplicaOrSentinelAddress(t *testing.T) {
 func TestImportFromRedisCluster(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	var nodes []*redistest.Server
+	var nodes []*servers.Redis
 	for _, slots := range []string{"0 5000", "5001 11000", "11001 16383"} {
 		bus := unusedPort(t)
-		n := redistest.Start(t, "--cluster-enabled", "yes", "--cluster-port", bus)
+		n := servers.StartRedis(t, "--cluster-enabled", "yes", "--cluster-port", bus)
 		expectReply(t, n.Addr, 0, "CLUSTER ADDSLOTSRANGE "+slots, "OK")
 		for _, other := range nodes {
 			expectReply(t, other.Addr, 0, "CLUSTER MEET "+hostAndPort(n.Addr)+" "+bus, "OK")
@@ -253,10 +252,10 @@ func TestImportFromRedisCluster(t *testing.T) {
 func TestImportCanBeRunAgainAfterAFailoverDuringItsScan(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	old, promoted := redistest.Start(t).Addr, redistest.Start(t).Addr
+	old, promoted := servers.StartRedis(t).Addr, servers.StartRedis(t).Addr
 	expectReply(t, old, 0, "SET a 50", "OK")
 	expectReply(t, promoted, 0, "SET a 70", "OK")
-	primary := tcpproxy.Listen(t, "127.0.0.1")
+	primary := servers.ListenProxy(t, "127.0.0.1")
 	sentinel := startSentinel(t, primary.Addr())
 	admin := redis.NewSentinelClient(&redis.Options{Addr: sentinel})
 	defer admin.Close()
@@ -281,7 +280,7 @@ func TestImportCanBeRunAgainAfterAFailoverDuringItsScan(t *testing.T) {
 
 func TestImportWarnsOfDatabasesThatShareASpace(t *testing.T) {
 	t.Parallel()
-	source, server := redistest.Start(t).Addr, startImportTarget(t).RPC
+	source, server := servers.StartRedis(t).Addr, startImportTarget(t).RPC
 	expectWarning := func(flags, want string) {
 		t.Helper()
 		code, _, errs := ctl(server, strings.Fields("import --timeout 30s --redis "+source+" "+flags)...)

@@ -18,7 +18,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 	"github.com/seqsvr/seqsvr/node"
@@ -44,7 +44,7 @@ func TestModel(t *testing.T) {
 	t.Parallel()
 	var old *redis.Client
 	if _, err := exec.LookPath("redis-server"); err == nil {
-		old = redis.NewClient(&redis.Options{Addr: redistest.Start(t, "--appendonly", "yes").Addr})
+		old = redis.NewClient(&redis.Options{Addr: servers.StartRedis(t, "--appendonly", "yes").Addr})
 		defer old.Close()
 	} else {
 		t.Log("redis-server is not on the PATH: cutovers are left out")

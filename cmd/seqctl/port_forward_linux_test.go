@@ -19,9 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/certs/certstest"
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/certstest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -161,7 +160,7 @@ func (n farNetwork) forward(t *testing.T, addr, target string, onReset func()) {
 	running.Go(func() {
 		for c, err := ln.Accept(); err == nil; c, err = ln.Accept() {
 			running.Go(func() {
-				if tcpproxy.PortForward(c, target, 2*time.Millisecond) {
+				if servers.PortForward(c, target, 2*time.Millisecond) {
 					onReset()
 				}
 			})
@@ -231,7 +230,7 @@ func TestEveryCommandWorksThroughOneForwardedPort(t *testing.T) {
 	spare := startSpareStore(t, first, ca)
 	secondSet := startUnready(options(func(s *node.StoreConfig) { s.Set, s.Directory = "s2", open.StoreAddrs() }, "s2-"))
 	closed := startUnready(options(func(s *node.StoreConfig) { s.FoundClosed = true }, ""))
-	oldRedis := redistest.Start(t, "--repl-diskless-sync-delay", "0")
+	oldRedis := servers.StartRedis(t, "--repl-diskless-sync-delay", "0")
 
 	servers := map[bool]string{false: "localhost:7100", true: "localhost:7101"}
 	onReset := func() { t.Error("a node has reset a connection, which ends kubectl port-forward") }

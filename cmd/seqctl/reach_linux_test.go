@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -42,7 +42,7 @@ func TestFirstNodeKeepsTheCommandAlthoughItsConnectionTakesLonger(t *testing.T) 
 	t.Parallel()
 	distant := serveScript(t, &script{clusterID: "id-1", replies: auditable(healthy())})
 	near := serveScript(t, &script{clusterID: "id-2", replies: auditable(healthy())})
-	ln, proxy := fullListener(t), tcpproxy.Listen(t, "127.0.0.1")
+	ln, proxy := fullListener(t), servers.ListenProxy(t, "127.0.0.1")
 	// The kernel repeats the first packet of a connection after a second, and then finds room.
 	time.AfterFunc(500*time.Millisecond, func() {
 		for c, err := ln.Accept(); err == nil; c, err = ln.Accept() {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -171,7 +171,7 @@ func TestVerifyCommandCountsKeysThatAreOnlyInRaftLog(t *testing.T) {
 func TestImportReadsRedisCountersFrozenByCutover(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	old := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr})
+	old := redis.NewClient(&redis.Options{Addr: servers.StartRedis(t).Addr})
 	defer old.Close()
 	if err := errors.Join(old.MSet(t.Context(), "1", "moved:57", "2", "moving:9").Err(), old.HSet(t.Context(), "seqsvr:cutover", "turn", 1).Err()); err != nil {
 		t.Fatal(err)

@@ -11,16 +11,16 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
 func TestRestoreDownloadsOneOfEighteenBackups(t *testing.T) {
-	store, set := buckettest.StartMemory(t), backuptest.New("prod", "a")
+	store, set := servers.StartMemoryBucket(t), backuptest.New("prod", "a")
 	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
 	size := 0
 	for i := range 18 {
@@ -88,7 +88,7 @@ func TestRestoreOfOneSetTouchesAnotherOnlyIfItIsBehind(t *testing.T) {
 
 func TestNewerBackupInTheBucketClosesTheSet(t *testing.T) {
 	testenv.Slow(t)
-	store, dir := buckettest.StartMemory(t), t.TempDir()
+	store, dir := servers.StartMemoryBucket(t), t.TempDir()
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Store: func(c *node.StoreConfig) { c.BackupDir, c.BackupURL = dir, store.URL }})
 	own, err := recovery.ReadNamed(t.Context(), awaitBackup(t, dir, " 0 keys"), io.Discard)
 	testenv.Must(t, err)

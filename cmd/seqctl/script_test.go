@@ -15,7 +15,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
-	"github.com/seqsvr/seqsvr/internal/wire/rpc/rpctest"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/setadmin"
@@ -27,7 +26,7 @@ func TestMain(m *testing.M) {
 		testenv.RemoveBinaries()
 		os.Exit(code)
 	})
-	goleak.VerifyTestMain(m, append(rpctest.IgnoreKitex(), exit)...)
+	goleak.VerifyTestMain(m, append(testenv.IgnoreKitex(), exit)...)
 }
 
 // replies lists the fake server's replies for each method, in order. The last reply repeats. A

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/certs/certstest"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/certstest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -28,7 +28,7 @@ func statusBesideSet(t *testing.T, timeout string, stores ...string) string {
 
 // slowLink returns an address that leads to the target, and delays each of its replies.
 func slowLink(t *testing.T, target string, delay time.Duration) string {
-	proxy := tcpproxy.Listen(t, "127.0.0.1")
+	proxy := servers.ListenProxy(t, "127.0.0.1")
 	proxy.Serve(func(c net.Conn) {
 		proxy.Forward(c, target, nil, func(data []byte) ([]byte, bool) {
 			notify.Pause(t.Context(), delay) // No goroutine may outlive the test.

@@ -4,11 +4,11 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/golden"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestUserListEncodingMatchesGoldenFile(t *testing.T) {
-	g := golden.Open(t, "users")
+	g := testenv.OpenGolden(t, "users")
 	users := Users{Version: 7, Key: "node key", List: []User{
 		{Name: "app", Role: Allocate, Space: "conv", Prefix: "si_", Rate: 5000, Token: TokenHash{1, 2, 3}},
 		{Name: "root", Role: Admin},

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/certs/certstest"
+	"github.com/seqsvr/seqsvr/internal/testkit/certstest"
 )
 
 func tryHandshake(t *testing.T, server, client *tls.Config) error {

@@ -5,11 +5,11 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/golden"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestCounterNamesMatchGoldenFile(t *testing.T) {
-	g := golden.Open(t, "names")
+	g := testenv.OpenGolden(t, "names")
 	g.Check("plain", Name([]byte("im:seq:7")))
 	g.Check("empty", Name(nil))
 	g.Check("binary", Name([]byte("im:\xac\xed\x00\x05room")))

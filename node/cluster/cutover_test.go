@@ -14,7 +14,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -119,7 +119,7 @@ func countMissing(t *testing.T, apps []*application) (missing int64) {
 
 func TestMigrationFromRedisAndRollbackSucceedUnderLoad(t *testing.T) {
 	testenv.Long(t)
-	old := redistest.Start(t, "--appendonly", "yes")
+	old := servers.StartRedis(t, "--appendonly", "yes")
 	// Use a long lease, so that a killed node restarts before its keys are reassigned, which would
 	// leave a gap.
 	p := startProcesses(t, ProcessOptions{Redis: true, LeaseTTL: 20 * time.Second})

@@ -9,8 +9,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/internal/lease"
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -59,10 +58,10 @@ func countDuplicates(t *testing.T, addrs []string, fault func(apps []*applicatio
 
 func loseRedisMaster(t *testing.T, lags bool) (twice, numbers int) {
 	t.Helper()
-	master := redistest.Start(t, "--repl-diskless-sync-delay", "0")
-	link := tcpproxy.Start(t, master.Addr)
+	master := servers.StartRedis(t, "--repl-diskless-sync-delay", "0")
+	link := servers.StartProxy(t, master.Addr)
 	host, port, _ := net.SplitHostPort(link.Addr())
-	replica := redistest.Start(t, "--replicaof", host, port)
+	replica := servers.StartRedis(t, "--replicaof", host, port)
 	r := goredis.NewClient(&goredis.Options{Addr: replica.Addr})
 	defer r.Close()
 	for r.InfoMap(t.Context(), "replication").Item("Replication", "master_link_status") != "up" {

@@ -14,8 +14,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
-	"github.com/seqsvr/seqsvr/internal/wire/rpc/rpctest"
 )
 
 func TestMain(m *testing.M) {
@@ -23,12 +21,12 @@ func TestMain(m *testing.M) {
 		testenv.RemoveBinaries()
 		os.Exit(code)
 	})
-	goleak.VerifyTestMain(m, append(rpctest.IgnoreKitex(), exit)...)
+	goleak.VerifyTestMain(m, append(testenv.IgnoreKitex(), exit)...)
 }
 
 func start(t *testing.T, o Options) *Cluster {
 	t.Helper()
-	o.Logger = testlog.New(t)
+	o.Logger = testenv.Logger(t)
 	begin := time.Now()
 	c := StartFor(t, o)
 	t.Logf("ready after %v", time.Since(begin))

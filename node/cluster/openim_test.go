@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 )
@@ -42,7 +42,7 @@ func TestOpenIMRecoversItsCountersAndGoesBack(t *testing.T) {
 	empty, err := Start(Options{Dir: MemoryDir(t), Stores: 1, Allocs: 1, Store: func(c *node.StoreConfig) { c.FoundClosed = true }})
 	must(t, err)
 	t.Cleanup(empty.Kill)
-	work, redis := t.TempDir(), "redis://"+redistest.Start(t).Addr
+	work, redis := t.TempDir(), "redis://"+servers.StartRedis(t).Addr
 	env := []string{
 		"PATH=" + testenv.Binaries(t, "seqctl") + ":" + os.Getenv("PATH"),
 		"MONGO_URI=mongodb://" + startMongoDB(t) + "/openim_v3",

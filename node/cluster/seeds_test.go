@@ -10,21 +10,20 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
 )
 
 // balancer passes new connections to its current target, and leaves the established ones alone.
 type balancer struct {
-	*tcpproxy.Proxy
+	*servers.Proxy
 	// target holds the addresses that take turns.
 	target   atomic.Pointer[[]string]
 	accepted atomic.Int64
 }
 
 func startBalancer(t *testing.T, to *Cluster) *balancer {
-	b := &balancer{Proxy: tcpproxy.Listen(t, "127.0.0.1")}
+	b := &balancer{Proxy: servers.ListenProxy(t, "127.0.0.1")}
 	b.pointAt(to)
 	b.Serve(func(c net.Conn) {
 		targets := *b.target.Load()
@@ -53,7 +52,7 @@ func TestBusyClientFailsIfMostOfItsSeedsLeadToAnotherCluster(t *testing.T) {
 		alloc(t, cl, 1)
 		return cl
 	}
-	var log testlog.Buffer
+	var log testenv.LogBuffer
 	mixed, cache := startBalancer(t, old), client.WithRouteCache(filepath.Join(t.TempDir(), "routes"))
 	must(t, dial([]string{moved.Addr()}, cache).Close())
 	failing := dial([]string{moved.Addr(), alsoMoved.Addr(), stays.Addr()}, client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))

@@ -21,7 +21,7 @@ import (
 	"github.com/lib/pq"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/testdb"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -120,12 +120,12 @@ func startChatDatabase(t *testing.T, settings ...string) (db *sql.DB, poolerPort
 	_, port, _ := net.SplitHostPort(testenv.FreeAddr(t))
 	t.Setenv("PGPORT", port)
 	settings = append(settings, "listen_addresses=127.0.0.1", "shared_preload_libraries=pg_stat_statements", "pg_stat_statements.track_planning=on")
-	db, err := sql.Open("postgres", testdb.PostgreSQL(t, "postgres", settings...))
+	db, err := sql.Open("postgres", servers.PostgreSQL(t, "postgres", settings...))
 	must(t, err)
 	t.Cleanup(func() { db.Close() })
 	_, err = db.Exec("CREATE EXTENSION pg_stat_statements")
 	must(t, err)
-	return db, testdb.PgBouncer(t, "postgres", port)
+	return db, servers.PgBouncer(t, "postgres", port)
 }
 
 // queryCost returns the number and the database time of the statements since resetCosts that contain a text.

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
-	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func concatenate(t *testing.T, to string, files ...string) {
@@ -90,8 +90,8 @@ func testCredentials(t *testing.T, c *testCluster, drivers []*driver) {
 
 // testNoTokenInClearText gives a client a URL with http:// for a node that has TLS, and records what it sends.
 func testNoTokenInClearText(t *testing.T, c *testCluster, d *driver) {
-	var wire testlog.Buffer
-	recorder := tcpproxy.Listen(t, "127.0.0.1")
+	var wire testenv.LogBuffer
+	recorder := servers.ListenProxy(t, "127.0.0.1")
 	recorder.Serve(func(conn net.Conn) {
 		recorder.Forward(recordedConn{conn, &wire}, net.JoinHostPort(c.nodes[0].host, httpPort), nil, nil)
 	})

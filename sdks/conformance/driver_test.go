@@ -21,7 +21,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -63,7 +62,7 @@ func (m message) String() string {
 type driver struct {
 	name    string
 	process *os.Process
-	stderr  testlog.Buffer
+	stderr  testenv.LogBuffer
 	// exited is closed when the process has ended, and all its replies have been read.
 	exited chan struct{}
 

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 )
 
 // relay passes TCP connections to a server, as a balancer does. It counts their bytes, including those of TLS.
@@ -35,7 +35,7 @@ func startRelayTo(t *testing.T, host, port string) *relay {
 }
 
 func startRelayOn(t *testing.T, host, target string) *relay {
-	p := tcpproxy.Listen(t, host)
+	p := servers.ListenProxy(t, host)
 	r := &relay{addr: p.Addr()}
 	r.target.Store(&target)
 	p.Serve(func(client net.Conn) {

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -30,7 +29,7 @@ func startPlainCluster(t *testing.T, bin string) string {
 	cmd := exec.Command(bin+"/seqsvr", "run", "--data", cluster.MemoryDir(t), "--arena-dir", arenas, "--advertise-host", host,
 		"--listen-host", host, "--listen", rpcPort, "--http", httpPort, "--redis", "", "--spaces", exact+":name:exact", "--insecure")
 	create(t, bin, cmd.Args[2:]...)
-	var log testlog.Buffer
+	var log testenv.LogBuffer
 	cmd.Env, cmd.Stderr, cmd.SysProcAttr = []string{}, &log, cluster.ChildAttr()
 	must(t, cmd.Start())
 	t.Cleanup(func() {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/golden"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -28,7 +28,7 @@ func (sampleState) Each(f func(terms.Key, state.Record, []state.Gap) error) erro
 }
 
 func TestBackupAndSnapshotFormatsMatchGoldenFiles(t *testing.T) {
-	g := golden.Open(t, "backup")
+	g := testenv.OpenGolden(t, "backup")
 	var snapshot bytes.Buffer
 	if _, err := snapshots.Write(&snapshot, sampleState{}); err != nil {
 		t.Fatal(err)

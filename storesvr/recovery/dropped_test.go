@@ -13,9 +13,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/sets"
-	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -44,7 +44,7 @@ func loaded(p *Plan) (names []string) {
 }
 
 func TestDropIsCarriedOverWithoutTheOlderBackups(t *testing.T) {
-	server, folder := buckettest.StartMemory(t), t.TempDir()
+	server, folder := servers.StartMemoryBucket(t), t.TempDir()
 	before, after := withTrial(t, "a"), withoutTrial(t, "a")
 	upload(server, before, 1)
 	newest := upload(server, after, 2)
@@ -66,7 +66,7 @@ func TestDropIsCarriedOverWithoutTheOlderBackups(t *testing.T) {
 // In each case the settings come from a copy that has the space, although another has dropped it.
 func TestCopyWithADropNeverStandsInForTheSpace(t *testing.T) {
 	t.Run("an older copy has the counters", func(t *testing.T) {
-		server, before, base := buckettest.StartMemory(t), withTrial(t, "a"), withTrial(t, "a")
+		server, before, base := servers.StartMemoryBucket(t), withTrial(t, "a"), withTrial(t, "a")
 		base.Genesis.Set, base.Genesis.Directory, base.Directory, base.Ranges = "s2", false, nil, nil
 		base.Rooms, base.Users.Version = nil, 7
 		upload(server, withoutTrial(t, "a"), 2)
@@ -83,7 +83,7 @@ func TestCopyWithADropNeverStandsInForTheSpace(t *testing.T) {
 		}
 	})
 	t.Run("a recovery has brought the space back", func(t *testing.T) {
-		server, back := buckettest.StartMemory(t), withTrial(t, "a")
+		server, back := servers.StartMemoryBucket(t), withTrial(t, "a")
 		back.Genesis.BootstrapID = status.Successor(back.Genesis.BootstrapID, start)
 		back.SkipDirectoryVersions()
 		upload(server, withoutTrial(t, "a"), 1)
@@ -134,7 +134,7 @@ func TestLiveSpaceOfTheTargetIsDroppedUnlessItIsUsedInItsOwnRight(t *testing.T) 
 }
 
 func TestNameStaysDroppedIfTheBaseNeverKnewIt(t *testing.T) {
-	server, recovered := buckettest.StartMemory(t), backuptest.New("prod", "a")
+	server, recovered := servers.StartMemoryBucket(t), backuptest.New("prod", "a")
 	recovered.Genesis.BootstrapID = status.Successor(recovered.Genesis.BootstrapID, start)
 	recovered.SkipDirectoryVersions()
 	upload(server, withoutTrial(t, "a"), 1)
@@ -146,7 +146,7 @@ func TestNameStaysDroppedIfTheBaseNeverKnewIt(t *testing.T) {
 }
 
 func TestOlderBackupDoesNotRefillASpaceThatTheTargetHasDropped(t *testing.T) {
-	server := buckettest.StartMemory(t)
+	server := servers.StartMemoryBucket(t)
 	upload(server, backuptest.New("prod", "a"), 1) // It predates the space, so it covers none of its keys.
 	target := withoutTrial(t, "a")
 	lost := TargetSet{Name: "s1", Ranges: RangesOf(target.Ranges, target.Spaces()), Closed: true, Lost: true}
@@ -159,7 +159,7 @@ func TestOlderBackupDoesNotRefillASpaceThatTheTargetHasDropped(t *testing.T) {
 
 // The drop has moved the space to the first Set, so the second must not come back with its keys.
 func TestSetIsNotRecoveredWithKeysThatADropHasTakenFromIt(t *testing.T) {
-	server, second, first := buckettest.StartMemory(t), withTrial(t, "a"), withoutTrial(t, "a")
+	server, second, first := servers.StartMemoryBucket(t), withTrial(t, "a"), withoutTrial(t, "a")
 	second.Genesis.Set, second.Genesis.Directory, second.Directory = "s2", false, nil
 	second.Ranges = sets.WholeSpaces(second.Spaces()[2:])
 	first.Directory.LastMove = 1
@@ -224,7 +224,7 @@ func TestSpaceThatIsLiveAfterTheDropIsNotDroppedAgain(t *testing.T) {
 }
 
 func TestSecondDropOfARevivedSpaceHolds(t *testing.T) {
-	server, revived, again := buckettest.StartMemory(t), withTrial(t, "a"), withoutTrial(t, "a")
+	server, revived, again := servers.StartMemoryBucket(t), withTrial(t, "a"), withoutTrial(t, "a")
 	for _, s := range []*backuptest.Set{revived, again} {
 		s.Genesis.BootstrapID = "000000000000001-x~" + s.Genesis.BootstrapID
 		s.SkipDirectoryVersions()

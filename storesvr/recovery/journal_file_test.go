@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 )
 
 func TestDeniedJournalIsAbsentOnlyIfTheListingLacksIt(t *testing.T) {
-	server := buckettest.StartMemory(t)
+	server := servers.StartMemoryBucket(t)
 	server.Refuse("GET", journalName, "AccessDenied")
 	backup := []string{strings.Replace(server.URL, "?", "/a.seqbackup?", 1)}
 	if _, err := ReadJournal(backup); err != nil {

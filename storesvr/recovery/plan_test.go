@@ -15,9 +15,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
-	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -25,7 +25,7 @@ import (
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // upload stores a backup that was made the given number of hours after start.
-func upload(server *buckettest.Memory, s *backuptest.Set, hour int) string {
+func upload(server *servers.MemoryBucket, s *backuptest.Set, hour int) string {
 	made := start.Add(time.Duration(hour) * time.Hour)
 	name := backup.Retention{Prefix: s.Genesis.Set + "-n1-"}.Name(made)
 	server.Put(name, s.Backup(made))
@@ -62,7 +62,7 @@ func expectLoad(t *testing.T, folder string, want ...string) {
 }
 
 func TestOnlyAnOlderArchivedBackupIsPassedOver(t *testing.T) {
-	server, s := buckettest.StartMemory(t), backuptest.New("prod", "a")
+	server, s := servers.StartMemoryBucket(t), backuptest.New("prod", "a")
 	old, newest := upload(server, s, 1), upload(server, s, 2)
 	server.Refuse("GET", old, "InvalidObjectState")
 	expectLoad(t, server.URL, newest)
@@ -75,7 +75,7 @@ func TestOnlyAnOlderArchivedBackupIsPassedOver(t *testing.T) {
 func TestBackupFromBeforeARollbackIsLoaded(t *testing.T) {
 	for _, trace := range []string{"a lower index", "less growth", "only the counters"} {
 		t.Run(trace, func(t *testing.T) {
-			server, before, after := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "a")
+			server, before, after := servers.StartMemoryBucket(t), backuptest.New("prod", "a"), backuptest.New("prod", "a")
 			before.Applied, before.UIDs[7] = 50, 90_000_000
 			switch trace {
 			case "a lower index":
@@ -96,7 +96,7 @@ func TestBackupFromBeforeARollbackIsLoaded(t *testing.T) {
 }
 
 func TestFolderOfAReplacedClusterIsUnambiguousUntilThatRunsOn(t *testing.T) {
-	server, old, successor := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
+	server, old, successor := servers.StartMemoryBucket(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
 	old.UIDs[7], successor.UIDs[7] = 5, 1005
 	successor.Recovery.Ancestors = map[string]int64{"a": start.Add(2 * time.Hour).UnixMilli()}
 	upload(server, old, 1)
@@ -113,7 +113,7 @@ func TestFolderOfAReplacedClusterIsUnambiguousUntilThatRunsOn(t *testing.T) {
 }
 
 func TestMergeRaisesVersionsOverAllCopies(t *testing.T) {
-	server, before, recovered := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "a")
+	server, before, recovered := servers.StartMemoryBucket(t), backuptest.New("prod", "a"), backuptest.New("prod", "a")
 	before.Applied, before.RouteVersion, before.NextSession, before.Sections[1].Epoch = 90, 90, 90, 90
 	before.Directory.Map.Version, before.Published.Map.Version = 90, 90
 	recovered.Genesis.BootstrapID = status.Successor(before.Genesis.BootstrapID, start)
@@ -128,7 +128,7 @@ func TestMergeRaisesVersionsOverAllCopies(t *testing.T) {
 }
 
 func TestSetWithoutABackupIsRefusedAlthoughAnOlderCopyHasItsKeys(t *testing.T) {
-	server, s := buckettest.StartMemory(t), backuptest.New("prod", "a")
+	server, s := servers.StartMemoryBucket(t), backuptest.New("prod", "a")
 	upload(server, s, 1)
 	testenv.Must(t, s.Directory.CreateSet("s2", []string{"s2.invalid:7110"}))
 	moved, err := s.Directory.Map.Give(s.Ranges[0], "s1", "s2")
@@ -162,7 +162,7 @@ func addSpaces(t *testing.T, s *backuptest.Set, names ...string) {
 }
 
 func TestMergeMatchesSpacesByName(t *testing.T) {
-	server, old, successor := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
+	server, old, successor := servers.StartMemoryBucket(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
 	addSpaces(t, old, "x", "y", "z")
 	addSpaces(t, successor, "z", "y", "x")
 	old.Rooms, successor.Rooms = map[string]terms.Seq{"x": 10, "y": 20, "z": 30}, map[string]terms.Seq{"x": 11, "z": 3}
@@ -181,7 +181,7 @@ func TestMergeMatchesSpacesByName(t *testing.T) {
 }
 
 func TestOneRefusalNamesAllCopiesWithASpaceThatARecoveryLacks(t *testing.T) {
-	server, old, successor := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
+	server, old, successor := servers.StartMemoryBucket(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
 	addSpaces(t, old, "x")
 	old.Rooms["x"] = 5
 	successor.Recovery.Ancestors = map[string]int64{"a": start.Add(4 * time.Hour).UnixMilli()}
@@ -200,7 +200,7 @@ func TestOneRefusalNamesAllCopiesWithASpaceThatARecoveryLacks(t *testing.T) {
 }
 
 func TestUIDAboveTheTargetsLargestIsRefusedBeforeTheRestore(t *testing.T) {
-	server, s := buckettest.StartMemory(t), backuptest.New("prod", "a")
+	server, s := servers.StartMemoryBucket(t), backuptest.New("prod", "a")
 	s.UIDs[1000] = 5
 	upload(server, s, 1)
 	for largest, refused := range map[uint64]bool{999: true, 1000: false} {
@@ -224,7 +224,7 @@ func TestRecoveryRefusesANewerClusterVersion(t *testing.T) {
 }
 
 func TestReplicaOfABucketIsAnotherFolder(t *testing.T) {
-	replica, lost := buckettest.StartMemory(t), buckettest.StartMemory(t)
+	replica, lost := servers.StartMemoryBucket(t), servers.StartMemoryBucket(t)
 	upload(replica, backuptest.New("prod", "a"), 1)
 	lost.Refuse("GET", "", "AccessDenied")
 	plain, _, _ := strings.Cut(lost.URL, "?")
@@ -239,7 +239,7 @@ func TestReplicaOfABucketIsAnotherFolder(t *testing.T) {
 }
 
 func TestFolderDoesNotYieldToAClusterThatRestartedEmpty(t *testing.T) {
-	server, lost, restarted := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
+	server, lost, restarted := servers.StartMemoryBucket(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
 	name := upload(server, lost, 2)
 	upload(server, restarted, 3)
 	q := Request{Cluster: "prod", ClusterID: "b", Sets: []TargetSet{{Name: "s1"}}}
@@ -263,7 +263,7 @@ func TestNodesDataDoesNotStandInForAFolderOfAnotherName(t *testing.T) {
 }
 
 func TestAllCommandsRefuseABackupThatPredatesASpaceOfItsSet(t *testing.T) {
-	server, s, second := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "a")
+	server, s, second := servers.StartMemoryBucket(t), backuptest.New("prod", "a"), backuptest.New("prod", "a")
 	testenv.Must(t, s.Directory.CreateSet("s2", []string{"s2.invalid:7110"}))
 	s.Published = s.Directory.Published
 	upload(server, s, 1)

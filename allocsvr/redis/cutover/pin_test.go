@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 )
 
 // switching simulates a proxy that switches servers while the client's connection stays open.
@@ -31,12 +31,12 @@ func (s switching) Write(b []byte) (int, error) { return s.current().Write(b) }
 
 func TestScanFailsWhenProxySwitchesServers(t *testing.T) {
 	var moved atomic.Bool
-	second, err := net.Dial("tcp", redistest.Start(t).Addr)
+	second, err := net.Dial("tcp", servers.StartRedis(t).Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer second.Close()
-	c := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr, Protocol: 2, Dialer: func(_ context.Context, network, addr string) (net.Conn, error) {
+	c := redis.NewClient(&redis.Options{Addr: servers.StartRedis(t).Addr, Protocol: 2, Dialer: func(_ context.Context, network, addr string) (net.Conn, error) {
 		first, err := net.Dial(network, addr)
 		return switching{first, second, &moved}, err
 	}})
@@ -53,7 +53,7 @@ func TestScanFailsWhenProxySwitchesServers(t *testing.T) {
 }
 
 func TestScanFailsAfterRestartEvenWithoutINFO(t *testing.T) {
-	server := redistest.Start(t, "--rename-command", "INFO", "")
+	server := servers.StartRedis(t, "--rename-command", "INFO", "")
 	c := redis.NewClient(&redis.Options{Addr: server.Addr}) // the client retries by default
 	defer c.Close()
 	for _, restart := range []bool{false, true} {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
-	"github.com/seqsvr/seqsvr/internal/testkit/testdb"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -38,15 +38,15 @@ func startSQLite(t testing.TB) database {
 }
 
 func startPostgreSQL(t testing.TB) database {
-	return database{Dialect: msglog.PostgreSQL, Driver: "pgx", Source: testdb.PostgreSQL(t, "pgx")}
+	return database{Dialect: msglog.PostgreSQL, Driver: "pgx", Source: servers.PostgreSQL(t, "pgx")}
 }
 
 func startMariaDB(t testing.TB) database {
-	return database{Dialect: msglog.MySQL, Driver: "mysql", Source: testdb.MariaDB(t, "mysql")}
+	return database{Dialect: msglog.MySQL, Driver: "mysql", Source: servers.MariaDB(t, "mysql")}
 }
 
 func startMySQL(t testing.TB) database {
-	return database{Dialect: msglog.MySQL, Driver: "mysql", Source: testdb.MySQL(t, "mysql")}
+	return database{Dialect: msglog.MySQL, Driver: "mysql", Source: servers.MySQL(t, "mysql")}
 }
 
 func TestFailoverLosesNoAcknowledgedMessage(t *testing.T) { logtest.Failover(t, "pgx") }

@@ -8,7 +8,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/oddnames"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 )
@@ -44,7 +43,7 @@ func TestExportedNamesAreReadExactlyOrReported(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		random := testenv.Rand(rapid.Uint64().Draw(t, "seed"), 1)
 		for range 20 {
-			names := oddnames.Random(random, 1+random.IntN(3))
+			names := testenv.OddName(random, 1+random.IntN(3))
 			for _, export := range []struct {
 				delimiter string
 				write     func(string) string

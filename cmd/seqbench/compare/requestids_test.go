@@ -6,11 +6,11 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 )
 
 func TestRedisReplaysARequestIDOfTheSameKey(t *testing.T) {
-	c := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr})
+	c := redis.NewClient(&redis.Options{Addr: servers.StartRedis(t).Addr})
 	defer c.Close()
 	got := make([]uint64, 4)
 	err := redisReplicated{async: true}.incrementWithIDs(t.Context(), c, []string{"a", "a", "a", "b"}, []any{"x", "y", "x", "y"}, got)

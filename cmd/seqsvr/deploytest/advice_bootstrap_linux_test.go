@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 )
 
 const (
@@ -96,14 +96,14 @@ type noSetenv struct{ testing.TB }
 func (noSetenv) Setenv(_, _ string) {}
 
 // startBucket starts a bucket that the machines can reach.
-func (n *network) startBucket() *buckettest.Memory {
-	bucket := buckettest.StartMemory(noSetenv{n.T})
+func (n *network) startBucket() *servers.MemoryBucket {
+	bucket := servers.StartMemoryBucket(noSetenv{n.T})
 	ln, err := net.Listen("tcp", "10.0.0.100:0")
 	n.must(err)
 	n.Cleanup(func() { ln.Close() })
 	go http.Serve(ln, bucket)
 	bucket.URL = strings.Replace(bucket.URL, n.find(bucket.URL, "http://([^&]+)"), ln.Addr().String(), 1)
-	n.settings = buckettest.Env()
+	n.settings = servers.BucketEnv()
 	return bucket
 }
 
@@ -165,7 +165,7 @@ func TestAdviceOfBootstrapWithoutData(t *testing.T) {
 			}
 		},
 		"StartWithoutTheBucket": func(n *network) {
-			n.settings = buckettest.Env()
+			n.settings = servers.BucketEnv()
 			unreachable := plain(1, "n1", `--backup-url "s3://b1b/c?endpoint=http://127.0.0.1:1"`)
 			n.advice(createLine(unreachable), "make the bucket readable")
 			stop(n.serve(""))

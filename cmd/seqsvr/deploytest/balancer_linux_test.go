@@ -15,7 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -42,7 +42,7 @@ func TestClusterWorksWhenOnlyHAProxyIsReachable(t *testing.T) {
 		n.must(os.WriteFile(filepath.Join(n.dir, "haproxy.cfg"), []byte(n.blocks("Load balancers and port mappings")[0]), 0o600))
 		n.start(on("10.0.0.4", "haproxy -n 200 -f haproxy.cfg"))
 
-		var log testlog.Buffer
+		var log testenv.LogBuffer
 		c := n.dialAsApp(balancer+":7100", client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		n.fails(viaBalancer+"seqctl --relay never --timeout 1s current 1", "error")
 		n.awaitOwners(c, 3)

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
 )
 
 // loopbackCluster is three nodes that upload their backups. Each has a directory for all its disks.
@@ -27,7 +27,7 @@ type loopbackCluster struct {
 
 func newLoopbackCluster(t *testing.T, endpoint string) *loopbackCluster {
 	c := &loopbackCluster{shell: newShell(t)}
-	c.settings = append(c.settings, buckettest.Env()...)
+	c.settings = append(c.settings, servers.BucketEnv()...)
 	c.settings = append(c.settings, "AWS_ENDPOINT_URL=http://"+endpoint)
 	var peers, flags, servers []string
 	for i := 1; i <= 3; i++ {
@@ -65,7 +65,7 @@ func (c *loopbackCluster) allocAbove(last int64) int64 {
 
 func TestClusterIsRestoredFromTheBucketAlone(t *testing.T) {
 	testenv.Long(t)
-	c := newLoopbackCluster(t, buckettest.Start(t))
+	c := newLoopbackCluster(t, servers.StartBucket(t))
 	c.run(c.ctl + "advance 7 --to 5000000000")
 	last := c.allocAbove(5_000_000_000)
 	c.eventually("seqctl verify s3://backups/chat | grep ' 1 keys'")
@@ -104,7 +104,7 @@ func TestClusterIsRestoredFromTheBucketAlone(t *testing.T) {
 func TestUnreachableBucketDelaysOnlyARestartOfAllStores(t *testing.T) {
 	testenv.Long(t)
 	var outage atomic.Bool
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: buckettest.Start(t)})
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: servers.StartBucket(t)})
 	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if outage.Load() {
 			panic(http.ErrAbortHandler)

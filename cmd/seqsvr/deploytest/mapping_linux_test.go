@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/relay"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
@@ -22,7 +22,7 @@ func (p *process) addr(name string) string {
 
 // mapPort forwards a new port to addr, as docker run -p does.
 func (s *shell) mapPort(addr string) string {
-	return tcpproxy.Start(s.T, addr).Addr()
+	return servers.StartProxy(s.T, addr).Addr()
 }
 
 // seqctl must relay through the mapped port, not dial the nodes' advertised loopback addresses.

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -114,7 +113,7 @@ type process struct {
 	s        *shell
 	line     string
 	cmd      *exec.Cmd
-	out, log *testlog.Buffer
+	out, log *testenv.LogBuffer
 }
 
 // server matches the command of a server that has a store.
@@ -133,7 +132,7 @@ func (s *shell) start(line string) *process {
 }
 
 func (s *shell) startOnly(line string) *process {
-	p := &process{s: s, line: line, log: &testlog.Buffer{}}
+	p := &process{s: s, line: line, log: &testenv.LogBuffer{}}
 	s.Cleanup(func() {
 		if p.kill(); s.Failed() {
 			log := p.log.String()
@@ -144,7 +143,7 @@ func (s *shell) startOnly(line string) *process {
 }
 
 func (p *process) start() *process {
-	p.cmd, p.out = p.s.command("exec "+p.line), &testlog.Buffer{}
+	p.cmd, p.out = p.s.command("exec "+p.line), &testenv.LogBuffer{}
 	p.cmd.Stdout, p.cmd.Stderr = p.out, p.log
 	p.s.must(p.cmd.Start())
 	return p

@@ -9,7 +9,7 @@ import (
 
 	_ "github.com/lib/pq"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/testdb"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -126,7 +126,7 @@ func (n *network) followReplaceRedis() {
 
 // startOldDatabases starts the reader's SQL servers, and points their clients at them.
 func (n *network) startOldDatabases() {
-	postgres := n.find(testdb.PostgreSQL(n.T, "postgres", "fsync=off"), "host=(.*)")
+	postgres := n.find(servers.PostgreSQL(n.T, "postgres", "fsync=off"), "host=(.*)")
 	n.settings = append(n.settings, "PGUSER=test", "PGHOST="+postgres)
 	n.run(`psql postgres -c 'CREATE DATABASE shop'
 		psql shop -c "CREATE SEQUENCE orders; SELECT setval('orders', 300, false)"; mkdir maria`)

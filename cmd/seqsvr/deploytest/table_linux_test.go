@@ -12,8 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
-	"github.com/seqsvr/seqsvr/internal/testkit/oddnames"
-	"github.com/seqsvr/seqsvr/internal/testkit/testdb"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -112,7 +111,7 @@ func (n *network) exportLine(database string) string {
 
 func TestChatContinuesFromItsMessageTableAfterAllStoresAreLost(t *testing.T) {
 	isolated(t, func(n *network) {
-		source := testdb.PostgreSQL(t, "postgres", "fsync=off")
+		source := servers.PostgreSQL(t, "postgres", "fsync=off")
 		n.settings = append(n.settings, "PGUSER=test", "PGHOST="+n.find(source, "host=(.*)"))
 		n.run("psql postgres -c 'CREATE DATABASE chat'")
 		db, err := sql.Open("postgres", strings.Replace(source, "///postgres", "///chat", 1))
@@ -176,7 +175,7 @@ func TestEveryNameSurvivesTheManualsExportFromEachDatabase(t *testing.T) {
 			{"MySQL", "mariadb chat", "VARBINARY(255)", "x'%x'", "escaped"},
 			{"SQLite", "sqlite3 -bail chat.db", "TEXT", "CAST(x'%x' AS TEXT)", "text"},
 		} {
-			names := slices.Concat(oddnames.Parts, oddnames.Random(testenv.Rand(uint64(seed), 1), 2000))
+			names := slices.Concat(testenv.OddNameParts, testenv.OddName(testenv.Rand(uint64(seed), 1), 2000))
 			names = slices.Compact(slices.Sorted(slices.Values(names)))
 			if c.database == "PostgreSQL" { // It cannot store a zero byte in text.
 				names = slices.DeleteFunc(names, func(name string) bool { return strings.Contains(name, "\x00") })

@@ -4,12 +4,12 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/golden"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestFrameHeadersMatchGoldenFile(t *testing.T) {
-	g := golden.Open(t, "heads")
+	g := testenv.OpenGolden(t, "heads")
 	g.Check("Preface", []byte(Preface))
 	g.Check("Hello", []byte(Hello))
 	for _, c := range []struct {
@@ -27,7 +27,7 @@ func TestFrameHeadersMatchGoldenFile(t *testing.T) {
 }
 
 func TestFrameEncodingsMatchGoldenFile(t *testing.T) {
-	g := golden.Open(t, "frames")
+	g := testenv.OpenGolden(t, "frames")
 	uids, names := []uint64{42, 5000000}, []string{"si_1_2"}
 	failures := []*seqpb.Failure{{Index: 1, Code: seqpb.Code_CODE_NOT_OWNER, Message: "m", OwnerAddr: "a2:7100", Epoch: 2, OwnerSet: "s2"}}
 	routes := &seqpb.RouteTable{Cluster: "c"}

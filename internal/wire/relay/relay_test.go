@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -91,13 +91,13 @@ func TestDialPrefersDirectConnections(t *testing.T) {
 }
 
 func TestDialStaysInsideALoopbackTunnelWithoutTLS(t *testing.T) {
-	server := tcpproxy.Listen(t, "127.0.0.1")
+	server := servers.ListenProxy(t, "127.0.0.1")
 	server.Serve(func(c net.Conn) {
 		defer c.Close()
 		_, _ = io.CopyN(io.Discard, c, int64(len(Preface)))
 		Accept(c, func(Request) (net.Conn, error) { return c, nil })
 	})
-	tunnel, silent := tcpproxy.Start(t, server.Addr()), tcpproxy.Listen(t, "127.0.0.1")
+	tunnel, silent := servers.StartProxy(t, server.Addr()), servers.ListenProxy(t, "127.0.0.1")
 	silent.Serve(func(c net.Conn) { c.Close() })
 	// This address reaches the test's own listener, but does not look like loopback.
 	_, port, _ := net.SplitHostPort(silent.Addr())
@@ -110,8 +110,8 @@ func TestDialStaysInsideALoopbackTunnelWithoutTLS(t *testing.T) {
 	}{
 		"a tunnel":                      {&Dialer{Servers: []string{tunnel.Addr()}}, false},
 		"a tunnel with a name":          {&Dialer{Servers: []string{"localhost:" + port}}, false},
-		"no answer, and a token":        {&Dialer{Servers: []string{tcpproxy.Start(t, silent.Addr()).Addr()}, Token: token}, false},
-		"no answer, as before relaying": {&Dialer{Servers: []string{tcpproxy.Start(t, silent.Addr()).Addr()}}, true},
+		"no answer, and a token":        {&Dialer{Servers: []string{servers.StartProxy(t, silent.Addr()).Addr()}, Token: token}, false},
+		"no answer, as before relaying": {&Dialer{Servers: []string{servers.StartProxy(t, silent.Addr()).Addr()}}, true},
 		"a node on this machine":        {&Dialer{Servers: []string{server.Addr()}, Token: token}, true},
 		"TLS":                           {&Dialer{Servers: []string{tunnel.Addr()}, Secure: secure}, true},
 		"relaying is turned off":        {&Dialer{Servers: []string{tunnel.Addr()}, Mode: Never}, true},

@@ -8,8 +8,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/certs/certstest"
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/certstest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/relay"
 )
@@ -24,8 +24,8 @@ func TestNodeResetsNoConnectionAfterItsLastAnswer(t *testing.T) {
 		"a refused tunnel":  relay.Preface + "\x00\x0e" + `{"target":"x"}`,
 	} {
 		t.Run(name, func(t *testing.T) {
-			forward, reset := tcpproxy.Listen(t, "127.0.0.1"), make(chan bool)
-			forward.Serve(func(c net.Conn) { reset <- tcpproxy.PortForward(c, node.addr, 20*time.Millisecond) })
+			forward, reset := servers.ListenProxy(t, "127.0.0.1"), make(chan bool)
+			forward.Serve(func(c net.Conn) { reset <- servers.PortForward(c, node.addr, 20*time.Millisecond) })
 			raw, err := net.Dial("tcp", forward.Addr())
 			testenv.Must(t, err)
 			c, err := certs.Secure(t.Context(), raw, ca.Client(), forward.Addr())

@@ -14,15 +14,15 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
-	"github.com/seqsvr/seqsvr/internal/wire/rpc/rpctest"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-var rawDial, closesOn, heap, timeout = rpctest.Dial, rpctest.ClosesOn, rpctest.Heap, rpctest.Within
+var rawDial, closesOn, heap, timeout = testenv.Dial, testenv.ClosesOn, testenv.Heap, testenv.Within
 
 func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m, rpctest.IgnoreKitex()...)
+	goleak.VerifyTestMain(m, testenv.IgnoreKitex()...)
 }
 
 // fakeSeq chooses the behavior of Alloc by the name of the requested space.

@@ -13,11 +13,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/internal/wire/rpc/rpctest"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m, rpctest.IgnoreKitex()...) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, testenv.IgnoreKitex()...) }
 
 // start starts an in-process cluster, and returns it with the URL of its first HTTP port. Its
 // timeouts are long, so that it keeps its leader and leases on a busy machine.

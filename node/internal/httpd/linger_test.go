@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/certs/certstest"
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/certstest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -20,8 +20,8 @@ func TestServerDoesNotResetAConnectionAfterItsLastRequest(t *testing.T) {
 	s, err := Serve(ln, Config{TLS: ca.Own("a1").ForClients(ALPN)})
 	testenv.Must(t, err)
 	defer s.Stop(context.Background())
-	forward, reset := tcpproxy.Listen(t, "127.0.0.1"), make(chan bool)
-	forward.Serve(func(c net.Conn) { reset <- tcpproxy.PortForward(c, s.Addr().String(), 20*time.Millisecond) })
+	forward, reset := servers.ListenProxy(t, "127.0.0.1"), make(chan bool)
+	forward.Serve(func(c net.Conn) { reset <- servers.PortForward(c, s.Addr().String(), 20*time.Millisecond) })
 
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: ca.Client(), DisableKeepAlives: true}}
 	reply, err := client.Get("https://" + forward.Addr() + "/healthz")

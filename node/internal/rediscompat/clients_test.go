@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 )
@@ -47,7 +47,7 @@ func TestClientLibrariesGetSameResultsAsFromRedis(t *testing.T) {
 				t.Skipf("%s is not installed", name)
 			}
 			addr := start(t).Endpoints().Redis
-			want, got := l.run(t, redistest.Start(t).Addr), l.run(t, addr)
+			want, got := l.run(t, servers.StartRedis(t).Addr), l.run(t, addr)
 			if got != want || strings.Contains(got, ": raised ") {
 				t.Errorf("seqsvr:\n%s\nRedis:\n%s", got, want)
 			}

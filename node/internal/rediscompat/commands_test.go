@@ -11,7 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node"
@@ -59,7 +59,7 @@ var templates = []string{
 
 func TestRandomCommandsMatchRedis(t *testing.T) {
 	testenv.Slow(t)
-	theirs := connect(t, redis.Options{Addr: redistest.Start(t).Addr, DB: 3})
+	theirs := connect(t, redis.Options{Addr: servers.StartRedis(t).Addr, DB: 3})
 	ours := connect(t, redis.Options{Addr: start(t).Endpoints().Redis, DB: 3})
 	rnd := testenv.Rand(1, 2)
 	shapes := []string{"%d000", "1380000%04d", "im:seq:%d", "\xac\xed\x00\x05%d", strings.Repeat("x", 1000) + "%d"}

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
 )
 
 func openFor(t *testing.T, text string, stall time.Duration) *Folder {
@@ -35,7 +35,7 @@ func readAll(r io.ReadCloser, err error) ([]byte, error) {
 }
 
 func TestDownloadResumesAfterACutOrAStall(t *testing.T) {
-	server, content := buckettest.StartMemory(t), bytes.Repeat([]byte("counter"), 1000)
+	server, content := servers.StartMemoryBucket(t), bytes.Repeat([]byte("counter"), 1000)
 	server.Put("b", content)
 	f := openFor(t, server.URL, time.Second)
 	for _, fault := range []string{"cut", "stall", "always cut"} {
@@ -58,7 +58,7 @@ func TestDownloadResumesAfterACutOrAStall(t *testing.T) {
 }
 
 func TestStalledUploadIsRepeated(t *testing.T) {
-	server := buckettest.StartMemory(t)
+	server := servers.StartMemoryBucket(t)
 	server.Intercept(func(_ http.ResponseWriter, r *http.Request) bool {
 		server.Intercept(nil)
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -75,7 +75,7 @@ func TestStalledUploadIsRepeated(t *testing.T) {
 }
 
 func TestPeekCanReadToTheEnd(t *testing.T) {
-	server := buckettest.StartMemory(t)
+	server := servers.StartMemoryBucket(t)
 	f := openFor(t, server.URL, stallTimeout)
 	for _, size := range []int{0, 1, peekBytes, peekBytes + 1, 4 * peekBytes} {
 		content := bytes.Repeat([]byte("counter"), peekBytes)[:size]
@@ -87,8 +87,8 @@ func TestPeekCanReadToTheEnd(t *testing.T) {
 }
 
 func TestStyleDecidesWhereTheBucketIsNamed(t *testing.T) {
-	t.Setenv("AWS_ACCESS_KEY_ID", buckettest.AccessKey)
-	t.Setenv("AWS_SECRET_ACCESS_KEY", buckettest.SecretKey)
+	t.Setenv("AWS_ACCESS_KEY_ID", servers.AccessKey)
+	t.Setenv("AWS_SECRET_ACCESS_KEY", servers.SecretKey)
 	for endpoint, want := range map[string]string{
 		"store.test":                  "store.test/backups/b",
 		"store.test&style=host":       "backups.store.test/b",
@@ -104,7 +104,7 @@ func TestStyleDecidesWhereTheBucketIsNamed(t *testing.T) {
 }
 
 func TestDownloadOutlastsAShortOutage(t *testing.T) {
-	server := buckettest.StartMemory(t)
+	server := servers.StartMemoryBucket(t)
 	server.Put("b", []byte("counters"))
 	var failures atomic.Int32
 	server.Intercept(func(w http.ResponseWriter, _ *http.Request) bool {

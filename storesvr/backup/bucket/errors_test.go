@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 )
 
 func TestADenialSaysWhyTheRoleGaveNoCredentials(t *testing.T) {
-	server, roles := buckettest.StartMemory(t), httptest.NewServer(http.NotFoundHandler())
+	server, roles := servers.StartMemoryBucket(t), httptest.NewServer(http.NotFoundHandler())
 	defer roles.Close()
 	server.Put("b", nil)
 	server.Refuse("GET", "b", "AccessDenied")

@@ -13,9 +13,9 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
-	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
 )
 
 func dataOf(s *backuptest.Set) func() Data { return func() Data { return DataOf(&s.Meta, s.Applied) } }
@@ -51,7 +51,7 @@ func TestWhatAnUploaderDoesAboutAnEarlierFileOfItsName(t *testing.T) {
 		}, kept: true, report: "rehearsal"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			server, dir := buckettest.StartMemory(t), t.TempDir()
+			server, dir := servers.StartMemoryBucket(t), t.TempDir()
 			policy := backup.Retention{Prefix: "s1-n1-", Every: time.Hour, Keep: 1}
 			own, other := backuptest.New("prod", "a"), backuptest.New("prod", "a")
 			if c.history != nil {

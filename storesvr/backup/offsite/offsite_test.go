@@ -17,15 +17,14 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
-	"github.com/seqsvr/seqsvr/storesvr/backup/bucket/buckettest"
 )
 
 // relay passes connections on to a server, and cuts each after the client has sent limit bytes.
 func relay(t *testing.T, server string, limit *atomic.Int64) (addr string) {
-	proxy := tcpproxy.Listen(t, "127.0.0.1")
+	proxy := servers.ListenProxy(t, "127.0.0.1")
 	proxy.Serve(func(client net.Conn) {
 		left := limit.Load()
 		proxy.Forward(client, server, func(data []byte) (deliver []byte, open bool) {
@@ -40,16 +39,16 @@ func relay(t *testing.T, server string, limit *atomic.Int64) (addr string) {
 func TestInterruptedUploadsAreReportedInvisibleAndRepeated(t *testing.T) {
 	testenv.Long(t)
 	// The variables replace every other source of credentials. Setting them rules out t.Parallel.
-	for _, variable := range buckettest.Env() {
+	for _, variable := range servers.BucketEnv() {
 		name, value, _ := strings.Cut(variable, "=")
 		t.Setenv(name, value)
 	}
 	var limit atomic.Int64
 	limit.Store(1 << 40)
-	server, dir := buckettest.Start(t), t.TempDir()
+	server, dir := servers.StartBucket(t), t.TempDir()
 	policy := backup.Retention{Prefix: "s1-n1-", Every: time.Hour, Keep: 2}
 	open := func(addr string) *Uploader {
-		u, err := New(dir, "s3://"+buckettest.Bucket+"/chat?endpoint=http://"+addr, policy, zap.NewNop())
+		u, err := New(dir, "s3://"+servers.Bucket+"/chat?endpoint=http://"+addr, policy, zap.NewNop())
 		testenv.Must(t, err)
 		t.Cleanup(u.folder.Close)
 		return u

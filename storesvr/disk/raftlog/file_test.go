@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/golden"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
@@ -85,7 +84,7 @@ func TestGoldenLogFileFormatIsUnchanged(t *testing.T) {
 	must(t, log.SetUint64([]byte("CurrentTerm"), 2))
 	must(t, log.DeleteRange(1, 1))
 	must(t, log.Close())
-	g, names := golden.Open(t, "log"), []string{"entry", "head"}
+	g, names := testenv.OpenGolden(t, "log"), []string{"entry", "head"}
 	must(t, format.ReadPages(log.path, func(_ string, key, value []byte) error {
 		g.Check(names[0], slices.Concat(key, value))
 		names = names[1:]

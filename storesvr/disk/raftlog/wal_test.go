@@ -14,7 +14,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/golden"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/disk/wal"
@@ -342,7 +341,7 @@ func TestGoldenRecordFormatIsUnchanged(t *testing.T) {
 	head.add(entry.Index, sum)
 	entries := []*raft.Log{entry, head.encode()}
 	record := appendRecord(nil, entries)
-	g := golden.Open(t, "record")
+	g := testenv.OpenGolden(t, "record")
 	g.Check("record", record)
 	head.WAL = wal.Cursor{File: 7, Next: 8200, Synced: 8192}
 	g.Check("drained-head", head.encode().Data)

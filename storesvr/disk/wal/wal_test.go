@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/golden"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
@@ -176,7 +175,7 @@ func TestRemainsOfATornRecordNeverCompleteTheNextOne(t *testing.T) {
 
 func TestEveryBitFlipInASectorIsDetected(t *testing.T) {
 	b := appendSector(nil, header{file: 7, position: fileSectors, start: fileSectors, length: 3}, []byte("abc"))
-	golden.Open(t, "wal").Check("sector", b)
+	testenv.OpenGolden(t, "wal").Check("sector", b)
 	for bit := range len(b) * 8 {
 		b[bit/8] ^= 1 << (bit % 8)
 		if _, valid := decodeSector(b); valid {

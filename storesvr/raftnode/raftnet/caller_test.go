@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/certs/certstest"
+	"github.com/seqsvr/seqsvr/internal/testkit/certstest"
 )
 
 func TestNodeImpersonatingRaftMemberIsRejected(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/golden"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -140,7 +140,7 @@ func (s *sampler) fill(v reflect.Value, path string) {
 }
 
 // sampleOf returns a T with every field set, and checks T's field layout against the golden file.
-func sampleOf[T any](g *golden.File, version int, like T) T {
+func sampleOf[T any](g *testenv.Golden, version int, like T) T {
 	v, s := reflect.New(reflect.TypeOf(like)).Elem(), sampler{version: version}
 	s.fill(v, "")
 	if c, ok := v.Addr().Interface().(*state.SetVersion); ok {
@@ -150,7 +150,7 @@ func sampleOf[T any](g *golden.File, version int, like T) T {
 	return v.Interface().(T)
 }
 
-func pin[T any](t *testing.T, g *golden.File, version int, like T, enc func([]byte, T) []byte, dec func([]byte) (T, error)) {
+func pin[T any](t *testing.T, g *testenv.Golden, version int, like T, enc func([]byte, T) []byte, dec func([]byte) (T, error)) {
 	t.Helper()
 	want := sampleOf(g, version, like)
 	got, err := dec(g.Check(reflect.TypeOf(like).Name(), enc(nil, want)))
@@ -168,7 +168,7 @@ func decodeUnchecked[T any](b []byte) (v T, err error) {
 
 func TestGoldenCommandAndMetadataEncodingsAreUnchanged(t *testing.T) {
 	for version := 1; version <= state.MaxVersion; version++ {
-		g := golden.Open(t, fmt.Sprintf("version%d", version))
+		g := testenv.OpenGolden(t, fmt.Sprintf("version%d", version))
 		for _, c := range commands {
 			if c != nil && int(commandSince(c)) <= version {
 				pin(t, g, version, c, EncodeCommand, DecodeCommand)
@@ -191,7 +191,7 @@ func TestEachOperationDecodesInABatchOfItsOwn(t *testing.T) {
 }
 
 func TestGoldenRecordEncodingsAreUnchanged(t *testing.T) {
-	g := golden.Open(t, "records")
+	g := testenv.OpenGolden(t, "records")
 	for _, c := range []struct {
 		name string
 		rec  state.Record
@@ -222,7 +222,7 @@ func bytesOf[T ~uint8](values ...T) (b []byte) {
 }
 
 func TestGoldenEnumValuesAreUnchanged(t *testing.T) {
-	g := golden.Open(t, "enumerations")
+	g := testenv.OpenGolden(t, "enumerations")
 	g.Check("Role", bytesOf(access.Read, access.Allocate, access.Operate, access.Admin))
 	g.Check("Kind", bytesOf(terms.KindUID, terms.KindName))
 	g.Check("OutPhase", bytesOf(state.OutFrozen, state.OutSealed, state.OutThawed, state.OutGone))
@@ -240,7 +240,7 @@ func TestGoldenEnumValuesAreUnchanged(t *testing.T) {
 // Key encodings must never change, because an existing key would look new and its counter would
 // restart at 1.
 func TestGoldenKeyEncodingsAreUnchanged(t *testing.T) {
-	g := golden.Open(t, "keys")
+	g := testenv.OpenGolden(t, "keys")
 	uids, names := terms.Space{ID: 1, Name: "uid", Kind: terms.KindUID, MaxUID: 1 << 63}, terms.DefaultSpaces()[1]
 	for _, c := range []struct {
 		space terms.Space

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/golden"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func build(counters []Counter) []string {
@@ -36,7 +36,7 @@ var sample = []Counter{
 }
 
 func TestGoldenEncodingIsUnchanged(t *testing.T) {
-	pinned := golden.Open(t, "part").Check("sample", []byte(build(sample)[0]))
+	pinned := testenv.OpenGolden(t, "part").Check("sample", []byte(build(sample)[0]))
 	if got, err := Decode(nil, string(pinned)); err != nil || !slices.Equal(got, sample) {
 		t.Errorf("decoded %+v, %v", got, err)
 	}

@@ -11,8 +11,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client/msglog"
-	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
-	"github.com/seqsvr/seqsvr/internal/testkit/testdb"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -22,16 +21,16 @@ func Failover(t *testing.T, driver string) {
 	const pool = 4
 	_, primaryPort, _ := net.SplitHostPort(testenv.FreeAddr(t))
 	t.Setenv("PGPORT", primaryPort)
-	primary := Database{Driver: driver, Source: testdb.PostgreSQL(t, driver, "fsync=off", "listen_addresses=127.0.0.1", "synchronous_standby_names=*")}.Open(t)
-	replication := tcpproxy.Start(t, "127.0.0.1:"+primaryPort)
+	primary := Database{Driver: driver, Source: servers.PostgreSQL(t, driver, "fsync=off", "listen_addresses=127.0.0.1", "synchronous_standby_names=*")}.Open(t)
+	replication := servers.StartProxy(t, "127.0.0.1:"+primaryPort)
 	_, replicationPort, _ := net.SplitHostPort(replication.Addr())
-	standbyPort := testdb.Standby(t, driver, replicationPort)
+	standbyPort := servers.Standby(t, driver, replicationPort)
 	at := func(addr string) *sql.DB {
 		return Database{Driver: driver, Source: "postgres://test@" + addr + "/postgres?sslmode=disable"}.Open(t)
 	}
 
 	var promoted atomic.Bool
-	address := tcpproxy.Listen(t, "127.0.0.1")
+	address := servers.ListenProxy(t, "127.0.0.1")
 	address.Serve(func(conn net.Conn) {
 		if promoted.Load() {
 			address.Forward(conn, "127.0.0.1:"+standbyPort, nil, nil)

@@ -1,5 +1,4 @@
-// Package buckettest runs a real S3 server, SeaweedFS, on loopback.
-package buckettest
+package servers
 
 import (
 	"bytes"
@@ -18,6 +17,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
+// This file runs a real S3 server, SeaweedFS, on loopback.
+
 // These are the server's only bucket, and its credentials. A client that has them in its environment
 // never asks a metadata service for others.
 const (
@@ -26,14 +27,14 @@ const (
 	SecretKey = "test-secret-key"
 )
 
-// Env returns the environment variables for a client.
-func Env() []string {
+// BucketEnv returns the environment variables for a client.
+func BucketEnv() []string {
 	return []string{"AWS_ACCESS_KEY_ID=" + AccessKey, "AWS_SECRET_ACCESS_KEY=" + SecretKey}
 }
 
-// Start runs a server until the test ends, and returns its address. It skips the test if SeaweedFS is
+// StartBucket runs a server until the test ends, and returns its address. It skips the test if SeaweedFS is
 // not installed.
-func Start(t testing.TB) (addr string) {
+func StartBucket(t testing.TB) (addr string) {
 	t.Helper()
 	testenv.NeedPrograms(t, "weed")
 	dir, addr := t.TempDir(), testenv.FreeAddr(t)

@@ -1,4 +1,4 @@
-package testlog
+package testenv
 
 import (
 	"fmt"
@@ -22,7 +22,7 @@ func TestMessagesAfterTheTestAreDiscarded(t *testing.T) {
 	var log *zap.Logger
 	t.Run("owner", func(t *testing.T) {
 		r.TB = t
-		log = New(&r)
+		log = Logger(&r)
 		log.Info("during")
 	})
 	log.Info("after")

@@ -1,5 +1,4 @@
-// Package tcpproxy passes TCP connections on to a server, so that tests can observe, delay or cut them.
-package tcpproxy
+package servers
 
 import (
 	"context"
@@ -8,6 +7,8 @@ import (
 	"testing"
 )
 
+// This file passes TCP connections on to a server, so that tests can observe, delay or cut them.
+
 // Proxy is a listener with its connections. It closes when the test ends.
 type Proxy struct {
 	listener net.Listener
@@ -15,8 +16,8 @@ type Proxy struct {
 	cancel   context.CancelFunc
 }
 
-// Listen takes a free port of host. Connections wait until Serve is called.
-func Listen(t testing.TB, host string) *Proxy {
+// ListenProxy takes a free port of host. Connections wait until Serve is called.
+func ListenProxy(t testing.TB, host string) *Proxy {
 	t.Helper()
 	listener, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
 	if err != nil {
@@ -28,10 +29,10 @@ func Listen(t testing.TB, host string) *Proxy {
 	return p
 }
 
-// Start returns a proxy on loopback that passes everything on to target.
-func Start(t testing.TB, target string) *Proxy {
+// StartProxy returns a proxy on loopback that passes everything on to target.
+func StartProxy(t testing.TB, target string) *Proxy {
 	t.Helper()
-	p := Listen(t, "127.0.0.1")
+	p := ListenProxy(t, "127.0.0.1")
 	p.Serve(func(client net.Conn) { p.Forward(client, target, nil, nil) })
 	return p
 }

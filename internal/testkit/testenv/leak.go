@@ -1,5 +1,4 @@
-// Package rpctest provides helpers for testing network servers.
-package rpctest
+package testenv
 
 import (
 	"context"
@@ -12,6 +11,8 @@ import (
 
 	"go.uber.org/goleak"
 )
+
+// This file provides helpers for testing network servers.
 
 // IgnoreKitex returns goleak options that ignore Kitex's process-wide goroutines: timers, worker
 // pools and stream preallocation.

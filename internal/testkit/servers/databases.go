@@ -1,7 +1,7 @@
-// Package testdb starts private database servers for tests. They listen on a Unix socket, and
-// stop when the test ends. A test is skipped if its server is not installed. The caller imports the
-// driver.
-package testdb
+// Package servers starts private servers for tests: databases, Redis, S3 and a TCP proxy. They stop when
+// the test ends. A test is skipped if its server is not installed. The databases listen on a Unix socket,
+// and the caller imports their driver.
+package servers
 
 import (
 	"bytes"

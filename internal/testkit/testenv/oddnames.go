@@ -1,5 +1,4 @@
-// Package oddnames generates valid names that the tools for tables are likely to alter.
-package oddnames
+package testenv
 
 import (
 	"math/rand/v2"
@@ -9,8 +8,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Parts are valid names themselves, and Random joins them.
-var Parts = []string{
+// This file generates valid names that the tools for tables are likely to alter.
+
+// OddNameParts are valid names themselves, and Random joins them.
+var OddNameParts = []string{
 	" ", "  ", "\t", "\v", "\f", "\u0085", "\u00a0", "\u2003", "\u2028", "\u3000", "\u200b", "\ufeff", "\ufffd",
 	"\n", "\r", "\r\n", "\x00", "\x01", "\x1a", "\x1b", "\x7f",
 	`"`, `""`, `"a"`, "'", "'quoted'", "`", `\`, `\\`, `\n`, `\t`, `\0`, `\N`, `\.`, `CORP\ann`, ",", ";", "|",
@@ -20,12 +21,12 @@ var Parts = []string{
 	"a", "A", "é", "e\u0301", "群", "😀", "👨\u200d👩\u200d👧",
 }
 
-// Random returns n different names.
-func Random(random *rand.Rand, n int) (names []string) {
+// OddName returns n different names.
+func OddName(random *rand.Rand, n int) (names []string) {
 	for len(names) < n {
 		var name strings.Builder
 		for range 1 + random.IntN(4) {
-			name.WriteString(Parts[random.IntN(len(Parts))])
+			name.WriteString(OddNameParts[random.IntN(len(OddNameParts))])
 		}
 		if name.Len() <= terms.NameBytesMax && !slices.Contains(names, name.String()) {
 			names = append(names, name.String())

@@ -1,5 +1,4 @@
-// Package redistest runs redis-server for tests.
-package redistest
+package servers
 
 import (
 	"net"
@@ -12,8 +11,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
-// Server is a redis-server process that is killed when the test ends.
-type Server struct {
+// This file runs redis-server for tests.
+
+// Redis is a redis-server process that is killed when the test ends.
+type Redis struct {
 	Addr string
 
 	t    testing.TB
@@ -22,14 +23,14 @@ type Server struct {
 	over chan struct{}
 }
 
-// Start runs redis-server with the given extra options. It skips the test if redis-server is not
+// StartRedis runs redis-server with the given extra options. It skips the test if redis-server is not
 // installed.
-func Start(t testing.TB, options ...string) *Server {
+func StartRedis(t testing.TB, options ...string) *Redis {
 	t.Helper()
 	if _, err := exec.LookPath("redis-server"); err != nil {
 		t.Skip("redis-server is not on the PATH: Debian's package of that name has it")
 	}
-	s := &Server{t: t, Addr: testenv.FreeAddr(t)}
+	s := &Redis{t: t, Addr: testenv.FreeAddr(t)}
 	t.Cleanup(s.Kill)
 	_, port, _ := net.SplitHostPort(s.Addr)
 	s.args = append([]string{"--port", port, "--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir()}, options...)
@@ -40,7 +41,7 @@ func Start(t testing.TB, options ...string) *Server {
 }
 
 // run starts the process, and reports whether it became ready before exiting.
-func (s *Server) run() bool {
+func (s *Redis) run() bool {
 	s.cmd = exec.Command("redis-server", s.args...)
 	if err := s.cmd.Start(); err != nil {
 		s.t.Fatal(err)
@@ -63,7 +64,7 @@ func (s *Server) run() bool {
 }
 
 // isReady reports whether this server, and not another one on the same port, answers commands.
-func (s *Server) isReady() bool {
+func (s *Redis) isReady() bool {
 	c, err := net.Dial("tcp", s.Addr)
 	if err != nil {
 		return false
@@ -79,12 +80,12 @@ func (s *Server) isReady() bool {
 }
 
 // Kill terminates the server as a crash would.
-func (s *Server) Kill() { s.end(os.Kill) }
+func (s *Redis) Kill() { s.end(os.Kill) }
 
 // Stop shuts the server down gracefully.
-func (s *Server) Stop() { s.end(os.Interrupt) }
+func (s *Redis) Stop() { s.end(os.Interrupt) }
 
-func (s *Server) end(by os.Signal) {
+func (s *Redis) end(by os.Signal) {
 	if s.cmd != nil {
 		_ = s.cmd.Process.Signal(by)
 		<-s.over
@@ -92,7 +93,7 @@ func (s *Server) end(by os.Signal) {
 }
 
 // Again restarts a stopped redis-server, which reloads its data from disk.
-func (s *Server) Again() {
+func (s *Redis) Again() {
 	s.t.Helper()
 	if !s.run() {
 		s.t.Fatal("redis-server does not start again")

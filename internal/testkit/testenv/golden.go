@@ -1,9 +1,4 @@
-// Package golden pins stored and transmitted encodings in tests.
-//
-// A golden file has one "name hex" line per encoding. Running a test with
-// SEQ_GOLDEN=add appends missing lines. Existing lines are never rewritten:
-// released binaries have stored those bytes.
-package golden
+package testenv
 
 import (
 	"bytes"
@@ -17,17 +12,23 @@ import (
 	"testing"
 )
 
-// File is a golden file, which holds the expected bytes of named encodings.
-type File struct {
+// This file pins stored and transmitted encodings in tests.
+//
+// A golden file has one "name hex" line per encoding. Running a test with
+// SEQ_GOLDEN=add appends missing lines. Existing lines are never rewritten:
+// released binaries have stored those bytes.
+
+// Golden is a golden file, which holds the expected bytes of named encodings.
+type Golden struct {
 	t         testing.TB
 	path      string
 	unchecked map[string][]byte
 }
 
-// Open reads testdata/NAME.golden. The test fails unless it calls Check for every line.
-func Open(t testing.TB, name string) *File {
+// OpenGolden reads testdata/NAME.golden. The test fails unless it calls Check for every line.
+func OpenGolden(t testing.TB, name string) *Golden {
 	t.Helper()
-	f := &File{t: t, path: filepath.Join("testdata", name+".golden"), unchecked: map[string][]byte{}}
+	f := &Golden{t: t, path: filepath.Join("testdata", name+".golden"), unchecked: map[string][]byte{}}
 	text, err := os.ReadFile(f.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		t.Fatal(err)
@@ -48,7 +49,7 @@ func Open(t testing.TB, name string) *File {
 
 // Check fails the test if got differs from the golden file's entry for name. It returns the bytes
 // of that entry.
-func (f *File) Check(name string, got []byte) []byte {
+func (f *Golden) Check(name string, got []byte) []byte {
 	f.t.Helper()
 	want, pinned := f.unchecked[name]
 	delete(f.unchecked, name)
@@ -67,7 +68,7 @@ func (f *File) Check(name string, got []byte) []byte {
 	return want
 }
 
-func (f *File) add(name string, b []byte) error {
+func (f *Golden) add(name string, b []byte) error {
 	if err := os.MkdirAll(filepath.Dir(f.path), 0o755); err != nil {
 		return err
 	}

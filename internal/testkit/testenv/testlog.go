@@ -1,5 +1,4 @@
-// Package testlog gives tests a logger that goroutines may outlive, and a buffer for output.
-package testlog
+package testenv
 
 import (
 	"sync"
@@ -9,10 +8,12 @@ import (
 	"go.uber.org/zap/zaptest"
 )
 
-// New returns a logger that writes to the test's log, and discards what comes after the test.
+// This file gives tests a logger that goroutines may outlive, and a buffer for output.
+
+// Logger returns a logger that writes to the test's log, and discards what comes after the test.
 // Closing Raft's transport does not wait for its connections, which log as they end, and a write to
 // a finished test is a data race.
-func New(t testing.TB, opts ...zaptest.LoggerOption) *zap.Logger {
+func Logger(t testing.TB, opts ...zaptest.LoggerOption) *zap.Logger {
 	w := &untilEnd{TB: t}
 	t.Cleanup(w.end)
 	return zaptest.NewLogger(w, opts...)

@@ -1,4 +1,4 @@
-package buckettest
+package servers
 
 import (
 	"bytes"
@@ -16,9 +16,9 @@ import (
 	"time"
 )
 
-// Memory is a small S3 server for quick tests, and for the faults that a real one does not have on demand.
+// MemoryBucket is a small S3 server for quick tests, and for the faults that a real one does not have on demand.
 // It has one folder.
-type Memory struct {
+type MemoryBucket struct {
 	// URL is that of the folder.
 	URL string
 
@@ -28,12 +28,12 @@ type Memory struct {
 	intercept func(http.ResponseWriter, *http.Request) bool
 }
 
-// StartMemory runs a server on loopback until the test ends. It puts credentials into the environment, which
+// StartMemoryBucket runs a server on loopback until the test ends. It puts credentials into the environment, which
 // rules out t.Parallel.
-func StartMemory(t testing.TB) *Memory {
+func StartMemoryBucket(t testing.TB) *MemoryBucket {
 	t.Setenv("AWS_ACCESS_KEY_ID", AccessKey)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", SecretKey)
-	m := &Memory{objects: map[string][]byte{}, sent: map[string]int{}}
+	m := &MemoryBucket{objects: map[string][]byte{}, sent: map[string]int{}}
 	server := httptest.NewServer(m)
 	t.Cleanup(server.Close)
 	m.URL = "s3://" + Bucket + "/chat?endpoint=" + server.URL + "&region=test"
@@ -41,7 +41,7 @@ func StartMemory(t testing.TB) *Memory {
 }
 
 // Put stores an object, or deletes it if content is nil.
-func (m *Memory) Put(name string, content []byte) {
+func (m *MemoryBucket) Put(name string, content []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.objects[name] = content; content == nil {
@@ -50,28 +50,28 @@ func (m *Memory) Put(name string, content []byte) {
 }
 
 // Names lists the objects.
-func (m *Memory) Names() []string {
+func (m *MemoryBucket) Names() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Sorted(maps.Keys(m.objects))
 }
 
 // Sent returns how many bytes of an object were asked for.
-func (m *Memory) Sent(name string) int {
+func (m *MemoryBucket) Sent(name string) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.sent[name]
 }
 
 // Intercept lets f see each request first. It returns true if it has answered.
-func (m *Memory) Intercept(f func(http.ResponseWriter, *http.Request) bool) {
+func (m *MemoryBucket) Intercept(f func(http.ResponseWriter, *http.Request) bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.intercept = f
 }
 
 // Refuse answers with an error code if a request has the method, and its path contains the text.
-func (m *Memory) Refuse(method, text, code string) {
+func (m *MemoryBucket) Refuse(method, text, code string) {
 	m.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
 		matches := r.Method == method && strings.Contains(r.URL.Path, text)
 		if matches {
@@ -81,7 +81,7 @@ func (m *Memory) Refuse(method, text, code string) {
 	})
 }
 
-func (m *Memory) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (m *MemoryBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name := filepath.Base(r.URL.Path)
 	m.mu.Lock()
 	content, intercept := m.objects[name], m.intercept
