@@ -61,31 +61,24 @@ linters:
             - { pkg: github.com/seqsvr/seqsvr/node, desc: arrows point inward }
             - { pkg: github.com/seqsvr/seqsvr/chaos, desc: arrows point inward }
             - { pkg: github.com/seqsvr/seqsvr/client, desc: arrows point inward }
-        # The ground floor: it imports nothing of what stands on it.
+        # Every tier may import internal, so internal imports none of them.
         internal:
           list-mode: lax
           files:
             - "**/internal/**/*.go"
-            - "!**/cmd/internal/**/*.go"
-            - "!**/cmd/seqchaos/internal/**/*.go"
-            - "!**/cmd/seqsvr/internal/**/*.go"
-            - "!**/cmd/seqctl/internal/**/*.go"
-            - "!**/storesvr/**/*.go"
+            - "!**/cmd/**/*.go"
             - "!**/node/internal/**/*.go"
             - "!**/chaos/internal/**/*.go"
-            - "!**/client/msglog/internal/**/*.go"
-            - "!**/client/openim/internal/**/*.go"
-            - "!**/internal/testkit/fake/*.go"
-            - "!**/internal/testkit/backuptest/*.go" # shared by the tests of the stores and of the tools
-            - "!**/storesvr/recovery/*.go" # shared by seqsvr recover and the simulator
-            - "!**/internal/brief/*.go" # shared by the commands and the HTTP API
-            - "!**/internal/health/*.go" # shared by seqctl and the HTTP API
+            - "!**/client/**/*.go"
+            - "!**/internal/testkit/**/*.go"
             - "!$test"
           allow:
             - github.com/seqsvr/seqsvr/internal
             - github.com/seqsvr/seqsvr/proto
+            - github.com/seqsvr/seqsvr/router
+            - github.com/seqsvr/seqsvr/sets
           deny:
-            - { pkg: github.com/seqsvr/seqsvr, desc: the ground floor imports nothing above it }
+            - { pkg: github.com/seqsvr/seqsvr, desc: internal imports no tier }
         # storesvr → admin → moves → leader → raftnode → disk → state, and leader → placement.
         admin:
           list-mode: lax

@@ -12,7 +12,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/chaos/faults"
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/cmd/seqchaos/internal/sandbox"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/testkit/powercut"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -20,7 +19,7 @@ import (
 
 type machines struct {
 	faults.Cluster
-	*sandbox.Network
+	*namespaces
 	processes *cluster.Processes
 	disks     map[string]*powercut.Disk // by store, if the run has the fault power-loss-set
 	coldKeys  int
@@ -36,7 +35,7 @@ func (f *runFlags) start(ctx context.Context, dir string, sandboxed bool) (*clus
 		p, err := cluster.StartProcesses(ctx, o)
 		return p, faults.Processes(p, f.leaseTTL, f.half()...), err
 	}
-	network, err := sandbox.NewNetwork()
+	network, err := newNamespaces()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -48,7 +47,7 @@ func (f *runFlags) start(ctx context.Context, dir string, sandboxed bool) (*clus
 		case slices.Contains(f.can, powerLossFault):
 			disks[p.ID], err = powercut.Mount(p.DataDir)
 		case slices.Contains(f.can, "disk-full"):
-			err = sandbox.MountDisk(p.DataDir)
+			err = mountDisk(p.DataDir)
 		}
 		if err != nil {
 			return "", err
@@ -56,7 +55,7 @@ func (f *runFlags) start(ctx context.Context, dir string, sandboxed bool) (*clus
 		return network.Add(p.ID, filepath.Dir(p.DataDir))
 	}
 	p, err := cluster.StartProcesses(ctx, o)
-	return p, &machines{Cluster: faults.Processes(p, f.leaseTTL, f.half()...), Network: network, processes: p, disks: disks}, err
+	return p, &machines{Cluster: faults.Processes(p, f.leaseTTL, f.half()...), namespaces: network, processes: p, disks: disks}, err
 }
 
 // NodesOf implements faults.Machines.
@@ -90,7 +89,7 @@ func (m *machines) FillDisk(ctx context.Context, node string) (func() error, err
 	if err != nil {
 		return nil, err
 	}
-	free, err := sandbox.FillDisk(store.DataDir)
+	free, err := fillDisk(store.DataDir)
 	if err != nil {
 		return nil, err
 	}

@@ -18,7 +18,6 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/faults"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/sim"
-	"github.com/seqsvr/seqsvr/cmd/seqchaos/internal/sandbox"
 	"github.com/seqsvr/seqsvr/internal/testkit/powercut"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -37,7 +36,7 @@ const (
 
 // plan decides which of the requested faults can be injected into processes on this machine.
 func (f *runFlags) plan() error {
-	probe := sync.OnceValue(sandbox.Probe)
+	probe := sync.OnceValue(probeSandbox)
 	for _, name := range f.faults {
 		can, skipped, err := faults.Plan([]string{name}, f.sets)
 		switch {
@@ -100,7 +99,7 @@ func (f *runFlags) runProcesses(ctx context.Context, dir string, log *zap.Logger
 	if !slices.ContainsFunc(f.can, faults.NeedsMachines) {
 		return f.play(ctx, dir, false, log)
 	}
-	attr, err := sandbox.Attr()
+	attr, err := sandboxAttr()
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/chaos/history"
-	"github.com/seqsvr/seqsvr/cmd/seqchaos/internal/sandbox"
 	"github.com/seqsvr/seqsvr/internal/testkit/powercut"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
@@ -69,7 +68,7 @@ func TestChaosRunInjectsRequestedFaults(t *testing.T) {
 			t.Errorf("the saved history: exit %d\n%s\n%s", code, out, errs)
 		}
 	})
-	noSandbox := sandbox.Probe()
+	noSandbox := probeSandbox()
 	t.Run(powerLossFault, func(t *testing.T) {
 		if err := errors.Join(noSandbox, powercut.Probe()); err != nil {
 			t.Skip(err)

@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 

@@ -7,12 +7,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/recovery"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/security"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/backups"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/numbers"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/operations"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/security"
 )
 
 // addCommands adds all commands, in the groups that the help shows.
@@ -23,7 +23,7 @@ func addCommands(root *cobra.Command, a *app.App) {
 			c.GroupID = title
 			root.AddCommand(c)
 			if c.Name() != "status" { // It reports an outage itself.
-				explainErrors(c, func(c *cobra.Command, err error) error { return outage.Explain(c.Context(), a, err) })
+				explainErrors(c, func(c *cobra.Command, err error) error { return allsets.Explain(c.Context(), a, err) })
 			}
 			explainErrors(c, explainOtherCluster)
 		}
@@ -38,7 +38,7 @@ func addCommands(root *cobra.Command, a *app.App) {
 		operations.NodesCommand(a), operations.DrainCommand(a), operations.UndrainCommand(a), operations.RestartCommand(a),
 		operations.RebalanceCommand(a), operations.LeaseCommand(a), operations.SpaceCommand(a), operations.SetCommand(a))
 	group("Back up and recover",
-		recovery.BackupCommand(a), recovery.VerifyCommand(a), recovery.RestoreCommand(a), recovery.ReopenCommand(a))
+		backups.BackupCommand(a), backups.VerifyCommand(a), backups.RestoreCommand(a), backups.ReopenCommand(a))
 	group("Control access",
 		security.UserCommand(a), security.CertsCommand(a))
 }

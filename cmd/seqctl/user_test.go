@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/cmd/seqctl/security"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/security"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/numbers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/adminenv"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
@@ -34,7 +33,7 @@ func (p *initPlan) findDirectory() error {
 	if p.set == firstSet {
 		return cli.Usagef("--set %s is the first Set: choose another name, or add nodes to it with --join", firstSet)
 	}
-	servers, err := adminenv.Read(p.envPath())
+	servers, err := cli.ReadAdminEnv(p.envPath())
 	if err != nil {
 		return fmt.Errorf("%w: with --set, --out must be the directory of the first seqsvr init", err)
 	}
@@ -57,8 +56,8 @@ func (p *initPlan) findDirectory() error {
 // addServers adds the new nodes to the admin/env file. Those of a further Set come last, so that
 // seqctl prefers the first Set while the new one is not registered yet.
 func (p *initPlan) addServers() error {
-	servers, err := adminenv.Read(p.envPath())
-	if errors.Is(err, os.ErrNotExist) || errors.Is(err, adminenv.ErrNoServers) {
+	servers, err := cli.ReadAdminEnv(p.envPath())
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, cli.ErrNoServers) {
 		return nil
 	}
 	if err != nil {
@@ -70,7 +69,7 @@ func (p *initPlan) addServers() error {
 	} else {
 		servers.All = append(servers.All, p.missingFrom(servers.All)...)
 	}
-	return adminenv.Write(p.envPath(), servers)
+	return cli.WriteAdminEnv(p.envPath(), servers)
 }
 
 // missingFrom returns the new nodes' addresses that a list lacks.

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
-	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
+	"github.com/seqsvr/seqsvr/cmd/internal/daemon"
 	"github.com/seqsvr/seqsvr/cmd/internal/fromtable"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/status"

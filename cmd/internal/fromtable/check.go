@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/counterfile"
+	"github.com/seqsvr/seqsvr/cmd/internal/counters"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
@@ -142,11 +142,11 @@ func (f *file) namesOf(examples []recovery.Example) map[terms.Key]string {
 	for _, e := range examples {
 		missing[e.Key] = true
 	}
-	r, err := counterfile.NewReader(io.NewSectionReader(f.in, 0, f.size), f.options)
+	r, err := counters.NewReader(io.NewSectionReader(f.in, 0, f.size), f.options)
 	if err != nil {
 		return names
 	}
-	_ = r.Each(func(row counterfile.Row) error {
+	_ = r.Each(func(row counters.Row) error {
 		if key, err := f.keyOf(r, &row); err == nil && missing[key] && row.Fingerprint == "" {
 			if names[key] = strconv.Quote(row.Key); row.IsField {
 				names[key] += " field " + strconv.Quote(row.Field)

@@ -10,8 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/counterfile"
-	"github.com/seqsvr/seqsvr/cmd/internal/spool"
+	"github.com/seqsvr/seqsvr/cmd/internal/counters"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
@@ -23,8 +22,8 @@ type file struct {
 	in          *os.File
 	// size is that at which the end of the file was checked.
 	size    int64
-	options counterfile.Options
-	sorted  spool.Spool
+	options counters.Options
+	sorted  counters.Spool
 	table   recovery.Table
 }
 
@@ -70,14 +69,14 @@ func (f *file) close() {
 }
 
 // read validates every row. One invalid row refuses the file, because its key would repeat numbers.
-func (f *file) read(ctx context.Context, out io.Writer, o counterfile.Options, scratch string) error {
-	r, err := counterfile.NewReader(f.in, o)
+func (f *file) read(ctx context.Context, out io.Writer, o counters.Options, scratch string) error {
+	r, err := counters.NewReader(f.in, o)
 	if err != nil {
 		return err
 	}
 	f.options, f.sorted.Dir = o, scratch
 	reading := newProgress(ctx, out, f.path+": read")
-	if err := r.Each(func(row counterfile.Row) error {
+	if err := r.Each(func(row counters.Row) error {
 		key, err := f.keyOf(r, &row)
 		if err != nil {
 			return fmt.Errorf("line %d: %w", row.Line, err)
@@ -87,7 +86,7 @@ func (f *file) read(ctx context.Context, out io.Writer, o counterfile.Options, s
 		}
 		// With the key's lower half as its text, the spool's order is exactly that of the stores.
 		lower := binary.BigEndian.AppendUint64(nil, key.Lo)
-		return f.sorted.Add(spool.Row{Position: key.Position(), Key: string(lower), Number: row.Number})
+		return f.sorted.Add(counters.SpooledRow{Position: key.Position(), Key: string(lower), Number: row.Number})
 	}); err != nil {
 		return err
 	}
@@ -101,7 +100,7 @@ func (f *file) read(ctx context.Context, out io.Writer, o counterfile.Options, s
 	fmt.Fprintf(out, "read %d rows of %s: %s\n", f.sorted.Count, f.path, r.Describe())
 	f.table.Rows = func(visit func(terms.Key, terms.Seq) error) error {
 		comparing := newProgress(ctx, out, f.path+": compared")
-		return f.sorted.EachCounter(func(row spool.Row) error {
+		return f.sorted.EachCounter(func(row counters.SpooledRow) error {
 			if err := comparing.step(); err != nil {
 				return err
 			}
@@ -114,12 +113,12 @@ func (f *file) read(ctx context.Context, out io.Writer, o counterfile.Options, s
 
 // keyOf maps a row to a key as seqctl import does with --space. It refuses to guess a name, because the right
 // name would restart at 1.
-func (f *file) keyOf(r *counterfile.Reader, row *counterfile.Row) (terms.Key, error) {
+func (f *file) keyOf(r *counters.Reader, row *counters.Row) (terms.Key, error) {
 	switch space := &f.table.Space; {
 	case row.Err != nil:
 		return terms.Key{}, row.Err
 	case row.Fingerprint != "":
-		hash, of, err := counterfile.ParseFingerprint(row.Fingerprint)
+		hash, of, err := counters.ParseFingerprint(row.Fingerprint)
 		if err == nil && (of != space.Name || space.Kind != terms.KindName) {
 			err = fmt.Errorf("the fingerprint is valid only in a space of names called %.64q", of)
 		}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/counterfile"
+	"github.com/seqsvr/seqsvr/cmd/internal/counters"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
@@ -26,7 +26,7 @@ func fileOf(t *testing.T, kind terms.Kind, text string) *file {
 func TestFileThatGrowsAfterItsEndWasCheckedIsRefused(t *testing.T) {
 	f := fileOf(t, terms.KindName, "a,5\n")
 	testenv.Must(t, os.WriteFile(f.path, []byte("a,5\nb,1"), 0o600))
-	if err := f.read(t.Context(), io.Discard, counterfile.Options{}, t.TempDir()); !strings.Contains(fmt.Sprint(err), "has changed") {
+	if err := f.read(t.Context(), io.Discard, counters.Options{}, t.TempDir()); !strings.Contains(fmt.Sprint(err), "has changed") {
 		t.Error(err)
 	}
 }
@@ -44,7 +44,7 @@ func TestBlanksAreRefusedOnlyWhereTheyCanBelongToAKey(t *testing.T) {
 		{terms.KindUID, " key | seq\n-----+----\n   7 |   1\n", "read 1 rows", false},
 	} {
 		var out strings.Builder
-		err := fileOf(t, c.kind, c.text).read(t.Context(), &out, counterfile.Options{KeyFormat: "text"}, t.TempDir())
+		err := fileOf(t, c.kind, c.text).read(t.Context(), &out, counters.Options{KeyFormat: "text"}, t.TempDir())
 		if (err != nil) != c.refused || !strings.Contains(fmt.Sprint(err, &out), c.says) {
 			t.Errorf("%q: got %v\n%s", c.text, err, &out)
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
-	"github.com/seqsvr/seqsvr/cmd/internal/counterfile"
+	"github.com/seqsvr/seqsvr/cmd/internal/counters"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -32,7 +32,7 @@ export the file. Pass --key-format text for CSV, or escaped for the output of my
 type Files struct {
 	flags   []string
 	accept  uint64
-	options counterfile.Options
+	options counters.Options
 	// formatFlags has the flags of options.
 	formatFlags pflag.FlagSet
 	files       []*file

@@ -14,8 +14,7 @@ import (
 	"sync"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/internal/brief"
 	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
@@ -34,7 +33,7 @@ type View struct {
 
 	// unlisted is set if further Sets may exist.
 	unlisted error
-	silent   []*outage.Silence
+	silent   []*Silence
 	// unassigned has the ranges that the directory assigns to no Set.
 	unassigned []string
 }
@@ -91,7 +90,7 @@ func ask(ctx context.Context, a *app.App) (*View, error) {
 	storesDown := false
 	err := a.Admin(ctx, app.Question, func(ctx context.Context, c *rpc.AdminConn) (_ *seqpb.Refusal, err error) {
 		rep, err = c.Status(ctx, &seqpb.StatusRequest{})
-		storesDown = storesDown || outage.StoresDown(err)
+		storesDown = storesDown || StoresDown(err)
 		return rep.GetRefusal(), err
 	})
 	if err != nil && storesDown {
@@ -122,7 +121,7 @@ func hasLeader(s *seqpb.SetStatus) bool { return (&health.Set{SetStatus: s}).Lea
 
 // askStores bypasses the nodes in --server, which have failed with the given error.
 func askStores(ctx context.Context, a *app.App, failure error) (*View, error) {
-	rep, silent := outage.AskStores(ctx, a)
+	rep, silent := AskStores(ctx, a)
 	if rep == nil {
 		return nil, failure
 	}
@@ -148,12 +147,12 @@ func askStores(ctx context.Context, a *app.App, failure error) (*View, error) {
 
 // list fills in v.Listed. It returns the migrations in progress, or the directory's failure.
 func (v *View) list(ctx context.Context, a *app.App) ([]answers.Move, error) {
-	rep, err := app.AskOnce(ctx, a, a.Servers, outage.SetTimeout(a), (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
+	rep, err := app.AskOnce(ctx, a, a.Servers, SetTimeout(a), (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
 	if err == nil {
 		v.Listed, v.unassigned = rep.Sets, rep.Unassigned
 		return Moves(ctx, a)
 	}
-	routes, routesErr := outage.Routes(ctx, a)
+	routes, routesErr := Routes(ctx, a)
 	if routesErr != nil {
 		v.unlisted = fmt.Errorf("neither the directory nor a route table lists the Sets: %w", routesErr)
 	} else {
@@ -175,10 +174,10 @@ func (v *View) addListed(ctx context.Context, a *app.App, rep *seqpb.StatusReply
 		return slices.ContainsFunc(rep.Sets, func(have *seqpb.SetStatus) bool { return have.Name == s.Name })
 	})
 	found := make([]*seqpb.SetStatus, len(missing))
-	failures := make([]*outage.Silence, len(missing))
+	failures := make([]*Silence, len(missing))
 	var asked sync.WaitGroup
 	for i, s := range missing {
-		asked.Go(func() { found[i], failures[i] = outage.AskSet(ctx, a, s) })
+		asked.Go(func() { found[i], failures[i] = AskSet(ctx, a, s) })
 	}
 	asked.Wait()
 	for i, s := range missing {
@@ -207,7 +206,7 @@ func (v *View) addProblems(problems []health.Problem) {
 
 // Moves returns the migrations that have not ended. It tries each server once.
 func Moves(ctx context.Context, a *app.App) (out []answers.Move, err error) {
-	rep, err := app.AskOnce(ctx, a, a.Servers, outage.SetTimeout(a), (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
+	rep, err := app.AskOnce(ctx, a, a.Servers, SetTimeout(a), (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
 	for _, m := range rep.GetMoves() {
 		if j := answers.MoveOf(m); j.UnderWay() {
 			out = append(out, j)

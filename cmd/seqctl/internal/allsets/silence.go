@@ -3,7 +3,6 @@ package allsets
 import (
 	"slices"
 
-	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
 	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -36,7 +35,7 @@ func (v *View) explainSilence(rep *seqpb.StatusReply, directoryErr error) {
 
 const longerStatus = "seqctl status --timeout 50s"
 
-func silenceProblem(s *outage.Silence) health.Problem {
+func silenceProblem(s *Silence) health.Problem {
 	p := health.Problem{Kind: health.SetUnreachable, Bad: true, Set: s.Set, What: "Set " + s.Set + " " + s.What()}
 	if s.Slow {
 		p.Why = "Its stores accept connections, so they are slow or frozen, and its keys may not be served. " +

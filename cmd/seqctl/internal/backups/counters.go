@@ -1,0 +1,127 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/numbers"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+func (r *restoring) advanceAll(ctx context.Context) error {
+	cl, err := r.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	job := terms.NewJob(terms.Restore, fmt.Sprintf("%d counters as of %s, with a margin of %d%s",
+		r.Keys, r.made.Format(time.RFC3339), r.Margin, r.counters.Exception()))
+	advance := func(what string, total uint64, queue func(*numbers.Advancer) error) (numbers.ImportJSON, error) {
+		to := numbers.NewAdvancer(r.App, cl, what, false)
+		to.Total, to.Job = total, job
+		err := queue(to)
+		counts, endErr := to.End(ctx)
+		if err = errors.Join(err, endErr); err == nil && counts.Rejected > 0 {
+			err = fmt.Errorf("%d counters were rejected", counts.Rejected)
+		}
+		return counts, err
+	}
+	r.ImportJSON, err = advance("restore", r.Keys, func(to *numbers.Advancer) error {
+		for _, file := range r.files {
+			if err := r.advanceFromFile(ctx, to, file); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil || len(r.counters.Spaces()) == 0 {
+		return err
+	}
+	_, err = advance("counters", r.tableRows, func(to *numbers.Advancer) error { return r.advanceFromTables(ctx, to) })
+	return err
+}
+
+func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Advancer, file *recovery.Copy) error {
+	fence := file.Meta.CutoverFence()
+	f, err := file.Open(ctx)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = backup.ReadHistory(f, func(c backup.Counter, issued terms.Seq, gaps []state.Gap) error {
+		if c.Space.Kind == terms.KindName && c.Key.Hash() == [16]byte{} {
+			return nil // No name has this hash. Releases up to 0.6.0 let a caller advance it.
+		}
+		target, set, err := locate(to.Cl.Routes(), c)
+		if r.plan.Drops(c.Space.Name) || err != nil && c.Space.Dropped {
+			return nil
+		}
+		foreign := err != nil && !r.plan.Owns(file) // This cluster need not have another's keys.
+		if foreign || r.spared[set] && !slices.Contains(r.Spaces, c.Space.Name) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("key %v of space %s: %w", c.Key, c.Space.Name, err)
+		}
+		target.Force = true // No limit may keep a counter below the backup.
+		switch {
+		case r.counters.Has(c.Space.Name):
+			c.Most = issued // The file covers whatever was used of a reserved range.
+		case !r.closed[set] && c.Key != fence:
+			// If the key's Set is not serving, do not add the safety margin here. The Set adds it to
+			// all of its counters when it resumes.
+			c.Most = min(c.Most+terms.Seq(r.Margin), terms.MaxSeq)
+		}
+		return to.AddSteps(ctx, replay(target, issued, c.Most, gaps))
+	})
+	return err
+}
+
+// The locate function maps a counter in the backup to a key and a Set in this cluster.
+func locate(table *client.Table, c backup.Counter) (t client.Target, set string, err error) {
+	key, err := recovery.Locate(table.Spaces, c)
+	if err != nil {
+		return t, "", err
+	}
+	if c.Space.Kind == terms.KindName {
+		t.Key, t.Hash = client.Name(c.Space.Name, ""), c.Key.Hash()
+	} else {
+		t.Key = client.In(c.Space.Name, strconv.FormatUint(c.Key.UID(), 10))
+	}
+	route, err := table.Lookup(key)
+	return t, route.Set, err
+}
+
+// The replay function returns requests that rebuild a counter step by step, preserving which
+// numbers were issued and which were skipped. A single jump would mark all of them as skipped.
+func replay(t client.Target, issued, most terms.Seq, gaps []state.Gap) (steps []client.Target) {
+	step := func(to terms.Seq, isIssued bool) {
+		if int64(to) <= t.To {
+			return
+		}
+		if len(steps) > 0 && t.Issued == isIssued {
+			steps = steps[:len(steps)-1]
+		}
+		t.To, t.Issued = int64(to), isIssued
+		steps = append(steps, t)
+	}
+	for _, g := range gaps {
+		step(g.From-1, true)
+		step(g.To, false)
+	}
+	step(issued, true)
+	step(most, false)
+	if len(steps) == 0 {
+		t.Issued = true
+		steps = append(steps, t)
+	}
+	return steps
+}

@@ -1,0 +1,189 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/operations"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
+	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+var restoreStep = app.AdminCall{Interrupted: "run the restore again", See: "seqctl status"}
+
+// defaultDatabases returns the value of redis_databases that equals the default of a cluster with these spaces.
+// It lists them all, because database 0 also changes if only its space of names has moved.
+func defaultDatabases(spaces []terms.Space) string {
+	dbs := rediskey.Databases{}
+	for n := range spaces {
+		db, _ := rediskey.Databases{}.Select(n, spaces) // A database without a default has no spaces.
+		for _, space := range []*terms.Space{db.UIDs, db.Names} {
+			if space != nil {
+				dbs[n] = append(dbs[n], space.Name)
+			}
+		}
+	}
+	return strings.ReplaceAll(dbs.String(), " ", ",")
+}
+
+// checkDatabases refuses a restore after which a Redis database number leads to other counters than before. By
+// default, the numbers follow the order of the spaces.
+func (r *restoring) checkDatabases(ctx context.Context, fs *pflag.FlagSet, table *client.Table) error {
+	saved := r.settings().Spaces()
+	for n, space := range saved {
+		before, _ := rediskey.Databases{}.Select(n, saved) // A database without a default has no spaces.
+		after, _ := rediskey.Databases{}.Select(n, r.plan.Spaces)
+		if r.plan.Drops(space.Name) || keeps(before.UIDs, after.UIDs) && keeps(before.Names, after.Names) {
+			continue
+		}
+		dbs, err := app.RedisDatabases(ctx, r.App, fs, table, n)
+		if err != nil {
+			return fmt.Errorf("nothing was changed: %w", err)
+		}
+		if dbs[n] == nil { // An operator who has mapped the number has chosen its spaces.
+			return fmt.Errorf("the spaces are in another order than in the backup, so the Redis clients of database %d would use other counters: "+
+				"nothing was changed: set redis_databases to %s on every node; if there are no Redis clients, pass that list as --redis-databases",
+				n, defaultDatabases(saved))
+		}
+	}
+	return nil
+}
+
+// keeps reports whether a database still has a space that it had.
+func keeps(before, after *terms.Space) bool {
+	return before == nil || after != nil && after.Name == before.Name
+}
+
+func (r *restoring) noteExactSpaces() {
+	all := r.plan.Spaces
+	for _, saved := range r.settings().Spaces() {
+		at := slices.IndexFunc(all, func(s terms.Space) bool { return s.Name == saved.Name })
+		if all[at].Exact && !saved.Exact && !r.plan.Drops(saved.Name) && !r.makesOrdinary(saved) {
+			fmt.Fprintf(r.Err, "note: space %s is ordinary in the backup, and stays exact in this cluster\n", saved.Name)
+		}
+	}
+}
+
+func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
+	for _, space := range spaces {
+		if err := operations.AddSpace(ctx, r.App, space); err != nil {
+			return fmt.Errorf("add space %s: %w", space, err)
+		}
+		if !space.Dropped {
+			r.Spaces = append(r.Spaces, space.Name)
+		}
+	}
+	for _, saved := range r.settings().Spaces() {
+		if saved.Dropped || r.plan.Drops(saved.Name) {
+			continue
+		}
+		// Restore settings only for a new cluster or a newly added space. An existing space may
+		// have been reconfigured since the backup.
+		if !r.takesSettings() && !slices.Contains(r.Spaces, saved.Name) {
+			continue
+		}
+		if saved.MaxJump != 0 {
+			if _, err := operations.SetMaxJump(ctx, r.App, saved.Name, saved.MaxJump); err != nil {
+				return fmt.Errorf("limit the jumps in space %s: %w", saved.Name, err)
+			}
+		}
+		if saved.Workers != (terms.Workers{}) {
+			if _, err := operations.SetWorkers(ctx, r.App, saved.Name, saved.Workers); err != nil {
+				return fmt.Errorf("restrict the Snowflake workers of space %s: %w", saved.Name, err)
+			}
+		}
+		if saved.Exact {
+			if _, err := operations.SetExact(ctx, r.App, saved.Name, true); err != nil {
+				return fmt.Errorf("make space %s exact: %w", saved.Name, err)
+			}
+		}
+		if r.makesOrdinary(saved) {
+			if err := r.switchToOrdinary(ctx, saved.Name); err != nil {
+				return fmt.Errorf("make space %s ordinary: %w", saved.Name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// makesOrdinary reports whether a space gets the backup's ordinary kind. Only conv does, because a new
+// cluster has it exact by default. Any other space is exact because an operator has declared it so.
+func (r *restoring) makesOrdinary(saved terms.Space) bool {
+	return saved.Name == terms.GeneratorSpace && !saved.Exact && r.takesSettings()
+}
+
+// switchToOrdinary makes no request for a space that is ordinary already.
+func (r *restoring) switchToOrdinary(ctx context.Context, name string) error {
+	if !slices.ContainsFunc(r.sets, func(s answers.Set) bool { return slices.Contains(s.Said.ExactSpaces, name) }) {
+		return nil
+	}
+	_, err := operations.SetExact(ctx, r.App, name, false)
+	return err
+}
+
+// turnsLoginsOff reports whether the restore may replace the cluster's users by an empty list. Stale stores
+// take the backup's list if it is newer.
+func (r *restoring) turnsLoginsOff(ctx context.Context) bool {
+	saved := r.settings().Users
+	opensDirectory := slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Said.Directory && (r.close || s.Closed != "") })
+	if !r.sameCluster || !opensDirectory || len(saved.List) > 0 || saved.Version == 0 {
+		return false
+	}
+	now, err := app.Ask(ctx, r.App, restoreStep, (*rpc.AdminConn).UserList, &seqpb.UserListRequest{})
+	return err != nil || len(now.Users) > 0
+}
+
+func (r *restoring) takesSettings() bool { return r.replacement || !r.sameCluster && r.close }
+
+// settings returns the metadata that supplies the spaces' settings, the users and the cutover.
+func (r *restoring) settings() *state.Meta { return r.plan.Base.Meta }
+
+// resumeCutover resumes a migration from Redis that was in progress when the backup was taken. It
+// runs before the new cluster starts serving.
+func (r *restoring) resumeCutover(ctx context.Context) error {
+	c := r.settings().Users.Cutover
+	if c == nil || !r.takesSettings() {
+		return nil
+	}
+	running, err := app.Ask(ctx, r.App, restoreStep, (*rpc.AdminConn).CutoverGet, &seqpb.CutoverGetRequest{})
+	if err == nil && running.Cutover.GetId() != c.ID {
+		err = operations.BeginCutover(ctx, r.App, restoreStep, c)
+	}
+	if err != nil {
+		return fmt.Errorf("resume the cutover from %s: %w", c.Addr, err)
+	}
+	r.Cutover = c.Addr
+	return nil
+}
+
+func (r *restoring) reportSettings() {
+	saved := r.settings().Users
+	if len(saved.List) > 0 && r.Users == 0 {
+		fmt.Fprintln(r.Err, "note: the cluster keeps its own user list; the backup's is restored only into a closed cluster with an older one")
+	}
+	if saved.Cutover != nil && r.Cutover == "" {
+		fmt.Fprintf(r.Err, "note: the backup has a cutover from %s, but the cluster keeps its own cutover state: see seqctl cutover\n", saved.Cutover.Addr)
+	}
+	if r.JSON() {
+		return
+	}
+	for _, name := range r.Spaces {
+		fmt.Fprintf(&r.Out, "space %s restored\n", name)
+	}
+	if r.Users > 0 {
+		fmt.Fprintf(&r.Out, "%d users restored with their tokens\n", r.Users)
+	}
+	if r.Cutover != "" {
+		fmt.Fprintf(&r.Out, "cutover from %s resumed\n", r.Cutover)
+	}
+}
