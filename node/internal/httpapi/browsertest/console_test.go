@@ -29,9 +29,9 @@ const pageTimeout = 2 * time.Minute
 
 // All tests share the built binaries and one cluster. A test that stops a cluster starts its own.
 var (
-	bin          string
-	cluster      *dev
-	startCluster sync.Once
+	bin           string
+	sharedCluster *dev
+	startCluster  sync.Once
 )
 
 type dev struct {
@@ -66,7 +66,7 @@ func TestMain(m *testing.M) {
 	defer testenv.RemoveBinaries()
 	m.Run()
 	if cluster != nil {
-		cluster.stop()
+		sharedCluster.stop()
 	}
 }
 
@@ -79,7 +79,7 @@ type page struct {
 // open opens a console view. The given scripts run before the page's own scripts.
 func open(t *testing.T, view string, scripts ...string) page {
 	needsBrowser(t)
-	return cluster.open(t, view, scripts...)
+	return sharedCluster.open(t, view, scripts...)
 }
 
 // needsBrowser skips the test without Chromium, and otherwise sets bin and cluster.
@@ -91,7 +91,7 @@ func needsBrowser(t *testing.T) {
 	binaries := testenv.Binaries(t, "seqsvr", "seqctl")
 	startCluster.Do(func() {
 		bin = binaries
-		cluster = startDev("--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
+		sharedCluster = startDev("--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
 	})
 }
 
@@ -176,7 +176,7 @@ func TestChatDemoSkipsNoNumbersAfterProcessKill(t *testing.T) {
 	p.sees("#service", "killed")
 	p.sees("#say", "resumed at 2")
 	p.sees("#phone0 .chat", "Where?")
-	p.do(chromedp.Navigate(cluster.address + "#overview"))
+	p.do(chromedp.Navigate(sharedCluster.address + "#overview"))
 	p.sees("#events", "restarted")
 }
 
@@ -192,7 +192,7 @@ func TestChatDemoDoesNotWaitForNumbersSkippedAfterMachineLoss(t *testing.T) {
 	p.sees("#phone1 header", "complete")
 	p.click("#same a")
 	p.sees("#gaps", "machine")
-	p.do(chromedp.Navigate(cluster.address + "#overview"))
+	p.do(chromedp.Navigate(sharedCluster.address + "#overview"))
 	p.sees("#events", "was lost")
 }
 
@@ -323,7 +323,7 @@ func TestConsoleShowsNewCounterValueWithoutReload(t *testing.T) {
 
 func seqctl(t *testing.T, token string, args ...string) string {
 	t.Helper()
-	c := exec.Command(filepath.Join(bin, "seqctl"), append([]string{"--server", cluster.server, "--timeout", "30s"}, args...)...)
+	c := exec.Command(filepath.Join(bin, "seqctl"), append([]string{"--server", sharedCluster.server, "--timeout", "30s"}, args...)...)
 	c.Env = append(os.Environ(), "SEQ_TOKEN="+token)
 	out, err := c.Output()
 	if err != nil {

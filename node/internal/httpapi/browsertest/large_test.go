@@ -32,9 +32,9 @@ type renderCost struct {
 
 func TestConsoleStaysResponsiveWithHundredSets(t *testing.T) {
 	needsBrowser(t)
-	p := cluster.open(t, "healthz", large)
+	p := sharedCluster.open(t, "healthz", large)
 	l := p.traced(func() {
-		p.do(chromedp.Navigate(cluster.address+"#overview"), chromedp.WaitReady(`[data-set="s100"]`, chromedp.ByQuery), chromedp.Sleep(2*time.Second))
+		p.do(chromedp.Navigate(sharedCluster.address+"#overview"), chromedp.WaitReady(`[data-set="s100"]`, chromedp.ByQuery), chromedp.Sleep(2*time.Second))
 		p.run(`document.querySelectorAll("#sets details").forEach(d => d.open = true)`)
 		p.do(chromedp.WaitReady(`[data-node="a999"]`, chromedp.ByQuery), chromedp.Sleep(3*time.Second))
 	})
@@ -58,7 +58,7 @@ const slowPainting = `{
 
 func TestSlowBrowserPaintsEverySet(t *testing.T) {
 	needsBrowser(t)
-	p := cluster.open(t, "#overview", large, slowPainting)
+	p := sharedCluster.open(t, "#overview", large, slowPainting)
 	p.do(chromedp.Poll(`document.querySelector('[data-set="s100"] .total')?.textContent.endsWith("/s")`, nil, chromedp.WithPollingTimeout(0)))
 }
 
@@ -143,10 +143,10 @@ func TestMeasureConsoleCPUCosts(t *testing.T) {
 	const turns, turn = 3, 10 * time.Second
 	var idle, watched time.Duration
 	for range turns {
-		idle += cluster.processorTime(t, turn)
+		idle += sharedCluster.processorTime(t, turn)
 		p := open(t, "#overview")
 		p.sees("#verdict", "served")
-		watched += cluster.processorTime(t, turn)
+		watched += sharedCluster.processorTime(t, turn)
 		p.do(chromedp.Navigate("about:blank"))
 	}
 	share := func(d time.Duration) float64 { return 100 * d.Seconds() / (turns * turn).Seconds() }

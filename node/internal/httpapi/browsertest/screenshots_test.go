@@ -70,7 +70,7 @@ func TestWriteScreenshotsOfAllViews(t *testing.T) {
 			p.do(as...)
 			p.sees("#problems", "has no leader")
 			shot("overview-noquorum")
-			p = cluster.open(t, "#overview", large)
+			p = sharedCluster.open(t, "#overview", large)
 			p.do(as...)
 			p.do(chromedp.WaitReady(`[data-set="s100"]`, chromedp.ByQuery), chromedp.Sleep(2*time.Second))
 			shot("overview-large")

@@ -15,7 +15,7 @@ import (
 
 func TestTheConsoleWorksUnderAPathPrefix(t *testing.T) {
 	needsBrowser(t)
-	target, err := url.Parse(cluster.address)
+	target, err := url.Parse(sharedCluster.address)
 	if err != nil {
 		t.Fatal(err)
 	}
