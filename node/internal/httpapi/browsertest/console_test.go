@@ -65,7 +65,7 @@ func (d *dev) stop() {
 func TestMain(m *testing.M) {
 	defer testenv.RemoveBinaries()
 	m.Run()
-	if cluster != nil {
+	if sharedCluster != nil {
 		sharedCluster.stop()
 	}
 }
