@@ -117,10 +117,10 @@ func TestAllocFailsIfLeaseExpiresWhileWaiting(t *testing.T) {
 		}()
 		time.Sleep(10 * time.Millisecond)
 		// Block the heartbeats until the lease expires, then complete the pending reservation.
-		raising := a.serving.Load().Of(uid(1)).UnderWay(uid(1))
+		pending := a.serving.Load().Of(uid(1)).UnderWay(uid(1))
 		a.net.Cut(true)
 		time.Sleep(2 * time.Second)
-		raising.Done(state.OpResult{Floor: 0, Bound: 100}, nil)
+		pending.Done(state.OpResult{Floor: 0, Bound: 100}, nil)
 		if err := <-done; failureOf(err).Code != seqpb.Code_CODE_LEASE_EXPIRED {
 			t.Errorf("got %v, want lease expired", err)
 		}

@@ -24,7 +24,7 @@ func (r *rig) restartWithArena(n *node, old *region.Heap) *node {
 
 func TestRestartedNodeIgnoresOutdatedSharedMemory(t *testing.T) {
 	for what, later := range map[string]func(n *node){
-		"a raise was applied since": func(n *node) { n.take(t, uid(2), 1) },
+		"a reservation was applied since": func(n *node) { n.take(t, uid(2), 1) },
 		// This case writes nothing to the stores. They can detect the stale arena only by its
 		// outdated heartbeat count.
 		"a heartbeat was heard since": func(n *node) { n.take(t, uid(1), 20); time.Sleep(time.Second) },

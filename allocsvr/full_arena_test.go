@@ -123,12 +123,12 @@ func TestWaitingKeysAreNotPolledExcessivelyWhenMemoryIsFull(t *testing.T) {
 				watch(a)
 				longest := max(c.touch(t, a, 1), c.touch(t, a, 2))
 				st := a.Stats()
-				t.Logf("%d calls for a key: %d looks, %d raises, %d evictions; longest call %v", keys, st.ColdLooks, st.Reservations, st.Evicted, longest)
+				t.Logf("%d calls for a key: %d looks, %d reservations, %d evictions; longest call %v", keys, st.ColdLooks, st.Reservations, st.Evicted, longest)
 				if most := 4 * keys; st.ColdLooks > most {
 					t.Errorf("%d looks at keys, at most %d are of use", st.ColdLooks, most)
 				}
 				if st.Reservations > keys*21/20 || st.Evicted > st.Reservations {
-					t.Errorf("%d raises and %d evictions for %d calls for a key", st.Reservations, st.Evicted, keys)
+					t.Errorf("%d reservations and %d evictions for %d calls for a key", st.Reservations, st.Evicted, keys)
 				}
 				if longest > time.Second || st.Crowded != 0 {
 					t.Errorf("a call took %v; %d requests wait still", longest, st.Crowded)

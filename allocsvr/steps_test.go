@@ -53,7 +53,7 @@ func TestMachineLossSkipsAtMostOneReservedRange(t *testing.T) {
 					}
 					time.Sleep(time.Duration(rng.IntN(1500)) * time.Microsecond)
 					if got := r.store.Record(k); got.Bound > got.Floor+most+step {
-						t.Fatalf("round %d: a raise went to %d beyond the last issued, for calls of at most %d", round, got.Bound-got.Floor, most)
+						t.Fatalf("round %d: a reservation went to %d beyond the last issued, for calls of at most %d", round, got.Bound-got.Floor, most)
 					}
 					wg.Wait()
 					settle()

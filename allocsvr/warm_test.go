@@ -56,7 +56,7 @@ func TestNewOwnerPrefetchesKeysAfterFailover(t *testing.T) {
 			}
 		}
 		if after := b.Stats(); after.Reservations != before.Reservations {
-			t.Errorf("%d callers waited for a raise", after.Reservations-before.Reservations)
+			t.Errorf("%d callers waited for a reservation", after.Reservations-before.Reservations)
 		}
 	})
 }

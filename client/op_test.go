@@ -24,7 +24,7 @@ func TestReusedOperationKeepsNoStateFromPreviousCall(t *testing.T) {
 	}{
 		"after a number":   {reply: reply{value: 7}},
 		"after a replay":   {reply: reply{value: 7, replayed: true, dedupSince: 9}},
-		"after a hole":     {reply: reply{value: 7, gap: &Hole{1, 6}}, history: history{maybeAllocated: true}},
+		"after a gap":      {reply: reply{value: 7, gap: &Hole{1, 6}}, history: history{maybeAllocated: true}},
 		"after a redirect": {reply: reply{value: 7}, history: history{hint: hint{set: "s2", epoch: 3}}},
 		"after a failure": {
 			reply:   reply{code: seqpb.Code_CODE_BUSY, cause: errors.New("busy"), hint: hint{owner: "a"}, value: 7, gap: &Hole{1, 6}},

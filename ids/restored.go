@@ -12,7 +12,7 @@ import (
 type RestorableCounter interface {
 	Counter
 	// Floor returns the value that an existing key's counter started from, which is 0 unless a
-	// restore raised it. All callers get the same value. Floor also returns the times of recent
+	// restore advanced it. All callers get the same value. Floor also returns the times of recent
 	// restores.
 	Floor(ctx context.Context, key string) (floor uint64, restores []time.Time, err error)
 }

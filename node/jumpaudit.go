@@ -53,7 +53,7 @@ type jumpAuditor struct {
 	jobs       []string // the IDs of the latest jobs
 }
 
-// startJumpAuditor returns an Auditor that passes its entries to record. It repeats a failed call, which is safe
+// startJumpAuditor returns an auditor that passes its entries to record. It repeats a failed call, which is safe
 // because the audit log ignores duplicates.
 func startJumpAuditor(record func(context.Context, *seqpb.Event) error, log *zap.Logger) *jumpAuditor {
 	ctx, stop := context.WithCancel(context.Background())
@@ -77,7 +77,7 @@ func startJumpAuditor(record func(context.Context, *seqpb.Event) error, log *zap
 	return a
 }
 
-// Close stops the Auditor. Entries that were not sent remain only in the node's log.
+// Close stops the auditor. Entries that were not sent remain only in the node's log.
 func (a *jumpAuditor) Close() {
 	a.stop()
 	a.done.Wait()

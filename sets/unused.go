@@ -19,7 +19,7 @@ type UnusedStart struct {
 	Exempt    []terms.SpaceID
 }
 
-// UnusedStartOf returns the Start that the fields of a reply describe.
+// UnusedStartOf returns the UnusedStart that the fields of a reply describe.
 func UnusedStartOf(untouched uint64, exempt []uint32) UnusedStart {
 	s := UnusedStart{Untouched: terms.Seq(untouched)}
 	for _, space := range exempt {
@@ -36,7 +36,7 @@ func (s UnusedStart) In(space terms.SpaceID) terms.Seq {
 	return s.Untouched
 }
 
-// After returns a Set's Start once it has received any keys from a source.
+// After returns a Set's UnusedStart once it has received any keys from a source.
 func (s UnusedStart) After(source UnusedStart) UnusedStart {
 	if s.Untouched == 0 && len(source.Exempt) > 0 {
 		s.Exempt = source.Exempt

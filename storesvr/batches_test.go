@@ -116,7 +116,7 @@ func TestLeaderRejectsRequestsWithWrongSessionCredential(t *testing.T) {
 			t.Errorf("closed %q, the session is %+v", m.Closed, m.Sessions[1])
 		}
 		if r := a.reserve(uid(1), 100); r.Refusal != state.OK {
-			t.Errorf("the owner's next raise: %+v", r)
+			t.Errorf("the owner's next reservation: %+v", r)
 		}
 	})
 }
@@ -130,7 +130,7 @@ func TestSessionKeepsWorkingAfterHugeBatchNumberIsRejected(t *testing.T) {
 			}
 		}
 		if r := a.reserve(uid(1), 100); r.Refusal != state.OK {
-			t.Errorf("the next raise: %+v", r)
+			t.Errorf("the next reservation: %+v", r)
 		}
 	})
 }

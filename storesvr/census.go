@@ -32,7 +32,7 @@ const (
 	pagePause = 20 * time.Millisecond
 )
 
-// censusStore is the part of raftnode.Group that a Census reads.
+// censusStore is the part of raftnode.Group that a census reads.
 type censusStore interface {
 	Read(func(*state.State)) error
 	Scan(f disk.Filter, after terms.Key, limit int) (raftnode.Page, error)
@@ -60,7 +60,7 @@ func (r *result) rested(perKey time.Duration) bool {
 	return time.Since(r.ended) >= time.Duration(r.keys)*perKey
 }
 
-// newCensus returns a Census of the store. The result of writes must change whenever a key may have been created.
+// newCensus returns a census of the store. The result of writes must change whenever a key may have been created.
 func newCensus(store censusStore, writes func() uint64) *census {
 	return &census{store: store, writes: writes}
 }

@@ -52,7 +52,7 @@ func TestSetIsNotRecreatedWhenMajorityOfStoresLoseTheirDisks(t *testing.T) {
 				time.Sleep(2 * time.Second)
 				was := metaOf(t, first).Genesis
 				if was.BootstrapID == "" {
-					t.Fatal("the Set has no founding")
+					t.Fatal("the Set has no bootstrap ID")
 				}
 				whole := first.cfg.ID
 				wiped := g.others(whole)
@@ -109,7 +109,7 @@ func TestFirstStoreRejoinsExpandedGroupAfterLosingItsDisk(t *testing.T) {
 		g.start("n1")
 		next := g.leader()
 		if next.cfg.ID == "n1" {
-			t.Fatal("the only founder, wiped, has founded the Set anew")
+			t.Fatal("the only initial member, wiped, has bootstrapped the Set anew")
 		}
 		sameState(t, next, g.nodes["n1"], 10)
 	})

@@ -289,7 +289,7 @@ func TestMigratingKeysToAnotherSetAndBackSkipsNoNumbers(t *testing.T) {
 		w.requireSplit(80, keys)
 		b.requireNoGap(80, 57)
 		if r := a.reserve(uid(0), 100); r.Refusal != state.RefusedRange {
-			t.Errorf("the source still raises: %+v", r)
+			t.Errorf("the source still reserves: %+v", r)
 		}
 		for _, set := range []string{"s1", "s2"} {
 			rep, err := w.of[set].leader().leader.Store().Read(t.Context(), &seqpb.ReadRequest{ClusterId: a.welcome.ClusterId, Keys: []*seqpb.KeyRef{{Space: 1, Hi: 10}, {Space: 1, Hi: 900}}})

@@ -296,7 +296,7 @@ func TestNewSetCopiesClusterSettingsFromFirstSet(t *testing.T) {
 		n := g.start("n1")
 		time.Sleep(20 * time.Second)
 		if ok, _ := n.Leading(); ok || metaOf(t, n).Genesis.ClusterID != "" {
-			t.Error("a set of another cluster founded itself")
+			t.Error("a set of another cluster bootstrapped itself")
 		}
 		g.stop()
 	})

@@ -89,7 +89,7 @@ func TestSetStopsServingWhenAllocSvrHasNewerStateThanStores(t *testing.T) {
 				testenv.Eventually(t, 5*time.Second, "sections", func() bool { return d.owned() > 0 })
 				r, err := d.execute(state.Op{Kind: state.OpReserve, Key: d.anyKey(), Epoch: d.epoch(d.anyKey().Section(16)), Step: 10})
 				if err != nil || r.Results[0].Refusal != state.RefusedClosed {
-					t.Errorf("a raise in a closed set: %+v %v", r, err)
+					t.Errorf("a reservation in a closed set: %+v %v", r, err)
 				}
 			})
 		})
@@ -101,10 +101,10 @@ func TestLeaderRejectsDifferentBootstrapID(t *testing.T) {
 		n := g.leader()
 		own := metaOf(t, n).Genesis
 		if own.BootstrapID == "" {
-			t.Fatal("the set has no founding")
+			t.Fatal("the set has no bootstrap ID")
 		}
 		for _, each := range g.nodes {
-			testenv.Eventually(t, time.Second, "its founding", func() bool {
+			testenv.Eventually(t, time.Second, "its bootstrap ID", func() bool {
 				rep, err := each.leader.Store().Founding(t.Context(), &seqpb.FoundingRequest{})
 				return err == nil && rep.Founding == own.BootstrapID && rep.ClusterId == own.ClusterID && rep.Set == testSet
 			})

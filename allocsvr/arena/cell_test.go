@@ -159,7 +159,7 @@ func TestCrashDuringCounterUpdateNeverRepeatsNumber(t *testing.T) {
 	}{
 		"first extend": {func(Cell) {}, func(c Cell) { c.Reserve(5, 10) }, 5, 2, false},
 		"extend take":  {func(Cell) {}, func(c Cell) { c.ReserveTake(5, 10, 2) }, 5, 2, false},
-		"raise":        {func(c Cell) { c.Reserve(0, 10); c.Take(4) }, func(c Cell) { c.Reserve(2, 20) }, 4, 1, true},
+		"reservation":  {func(c Cell) { c.Reserve(0, 10); c.Take(4) }, func(c Cell) { c.Reserve(2, 20) }, 4, 1, true},
 		"jump":         {func(c Cell) { c.Reserve(0, 10); c.Take(4) }, func(c Cell) { c.Reserve(15, 20) }, 4, 2, false},
 		"free":         {func(c Cell) { c.Reserve(0, 10); c.Take(4); c.Close() }, func(c Cell) { c.clear() }, 4, 3, false},
 		"use":          {func(c Cell) { c.clear() }, func(c Cell) { c.markUsed() }, 0, 2, false},

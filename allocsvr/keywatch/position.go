@@ -10,18 +10,18 @@ import (
 // A position tells a subscriber that it has been sent every change up to a Raft index, for each key that
 // has a value. It can resume from there on any node of the Set (resume.go).
 //
-// The index's owner publishes a Raft index or a history only after the calls of Raise and Invalidate that belong
+// The index's owner publishes a Raft index or a history only after the calls of Reached and Invalidate that belong
 // to it. A subscription notes both before it collects its changes, and sends them after those, unless a
 // stale key has yet to be read.
 
 // progress is how far the index has followed the change feed.
 type progress struct {
-	// The changes up to raised have been passed to Raise, and none after raising has. 0 means no feed.
+	// The changes up to reported have been passed to Reached, and none after reporting has. 0 means no feed.
 	reporting, reported atomic.Uint64
 	histories           atomic.Pointer[map[terms.SpaceID]uint64]
 }
 
-// Advance runs report, which must call Raise or Invalidate for every change up to a position of the feed.
+// Advance runs report, which must call Reached or Invalidate for every change up to a position of the feed.
 func (x *Index) Advance(position uint64, report func() error) error {
 	x.progress.reporting.Store(position)
 	if err := report(); err != nil {

@@ -23,7 +23,7 @@ func TestAdaptiveStepsStayWithinTheirBounds(t *testing.T) {
 		}
 		p := newSpaceSteps("", s)
 		now, cur := time.Now(), terms.Seq(0)
-		for range rapid.IntRange(1, 30).Draw(t, "raises") {
+		for range rapid.IntRange(1, 30).Draw(t, "reservations") {
 			k := terms.Key{Space: 1, Hi: rapid.Uint64Range(0, 20).Draw(t, "key")}
 			now = now.Add(time.Duration(rapid.Int64Range(0, 1e12).Draw(t, "elapsed")))
 			cur += terms.Seq(rapid.Uint64Range(0, 1<<40).Draw(t, "used"))
@@ -94,7 +94,7 @@ func TestRarelyUsedKeysDoNotResetReservationSizeOfBusyKey(t *testing.T) {
 		p.granted(terms.Key{Space: 1, Hi: i}, 0, s.Min, now.Add(time.Hour))
 	}
 	if got := p.last(hot); got != s.Min {
-		t.Errorf("after an hour without a raise its step is still known as %d", got)
+		t.Errorf("after an hour without a reservation its step is still known as %d", got)
 	}
 }
 

@@ -34,7 +34,7 @@ func playTrace(tr *testdata.Trace, s Steps) (r traceResult) {
 			continue
 		}
 		k, c, now := keys[m.Conversation], &counters[m.Conversation], begun.Add(m.At)
-		raise := func() {
+		reserve := func() {
 			step := p.next(k, c.cur, now)
 			p.granted(k, c.cur, step, now)
 			if c.cur+step > c.bound {
@@ -44,13 +44,13 @@ func playTrace(tr *testdata.Trace, s Steps) (r traceResult) {
 			r.reservations++
 		}
 		if c.cur == c.bound {
-			raise()
+			reserve()
 		}
 		c.cur++
 		atRisk--
 		r.messages++
 		if p.runsLow(k, c.bound-c.cur, 1) {
-			raise()
+			reserve()
 		}
 		sum += float64(atRisk)
 		r.most = max(r.most, atRisk)
@@ -66,7 +66,7 @@ func TestAdaptiveReservationSizeBeatsFixedSizesOnChatTraffic(t *testing.T) {
 		return Steps{Adaptive: true, Min: DefaultMin, Max: DefaultMax, Target: target}
 	}
 	t.Logf("%d messages in %d conversations", tr.Messages, len(tr.Conversations))
-	t.Logf("| policy | lost per machine crash, mean | at the worst moment | raises per million messages |")
+	t.Logf("| policy | lost per machine crash, mean | at the worst moment | reservations per million messages |")
 	results := map[string]traceResult{}
 	for _, c := range []struct {
 		name  string

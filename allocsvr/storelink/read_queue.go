@@ -95,14 +95,14 @@ type part struct {
 	from, to int
 }
 
-// NewReadQueue returns an empty Queue.
+// NewReadQueue returns an empty ReadQueue.
 func NewReadQueue(send SendRead) *ReadQueue {
 	q := &ReadQueue{send: send}
 	q.ctx, q.stop = context.WithCancel(context.Background())
 	return q
 }
 
-// Close fails all reads, and waits for the Queue's goroutines.
+// Close fails all reads, and waits for the ReadQueue's goroutines.
 func (q *ReadQueue) Close() {
 	q.mu.Lock()
 	q.stop()

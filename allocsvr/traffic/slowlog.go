@@ -35,7 +35,7 @@ type SlowEntry struct {
 	Times  Times
 }
 
-// SlowLog collects the slow requests and the pauses of one node. A nil Log collects nothing.
+// SlowLog collects the slow requests and the pauses of one node. A nil SlowLog collects nothing.
 type SlowLog struct {
 	threshold time.Duration
 	log       *zap.Logger
@@ -61,7 +61,7 @@ type batch struct {
 	omittedRequests, omittedPauses int
 }
 
-// StartSlowLog returns a Log of everything that takes at least the threshold, or nil if the threshold is not positive.
+// StartSlowLog returns a SlowLog of everything that takes at least the threshold, or nil if the threshold is not positive.
 func StartSlowLog(threshold time.Duration, log *zap.Logger) *SlowLog {
 	if threshold <= 0 {
 		return nil
@@ -184,7 +184,7 @@ func (l *SlowLog) write(e *SlowEntry) {
 	l.log.Info("slow request", fields...)
 }
 
-// Recent returns the latest entries, including those that the log has yet to get. It returns nil for a nil Log.
+// Recent returns the latest entries, including those that the log has yet to get. It returns nil for a nil SlowLog.
 func (l *SlowLog) Recent() *seqpb.SlowLog {
 	if l == nil {
 		return nil

@@ -12,7 +12,7 @@ import (
 )
 
 // This file gives each node of a test cluster its own network namespace and, optionally,
-// a small file system. It must run in a process started with Attr: the host's network and
+// a small file system. It must run in a process started with sandboxAttr: the host's network and
 // mounts then stay untouched, and the kernel removes everything when the process exits.
 
 const (

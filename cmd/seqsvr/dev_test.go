@@ -134,22 +134,22 @@ func (d *dev) wantSteps(t *testing.T, space string, least, most uint64) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		raises, numbers := uint64(0), uint64(0)
+		reservations, numbers := uint64(0), uint64(0)
 		for _, a := range rep.Sets[0].Allocs {
 			for _, s := range a.Steps {
 				if !s.Adaptive || s.Min != least || s.Max != most {
 					t.Fatalf("%s has steps %+v", a.Id, s)
 				}
 				if s.Space == space {
-					raises, numbers = raises+s.Raises, numbers+s.Numbers
+					reservations, numbers = reservations+s.Raises, numbers+s.Numbers
 				}
 			}
 		}
-		if raises == 1 && numbers == least {
+		if reservations == 1 && numbers == least {
 			return
 		}
 		if ctx.Err() != nil {
-			t.Fatalf("%d raises of %d numbers in all, want one of %d", raises, numbers, least)
+			t.Fatalf("%d reservations of %d numbers in all, want one of %d", reservations, numbers, least)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}

@@ -127,7 +127,7 @@ func (p *Piece) leave() {
 }
 
 // EachPiece passes items of one key each to send, a piece at a time. The send function must wait for the
-// stores' answer. Each stops at the first error.
+// stores' answer. It stops at the first error.
 func EachPiece[T any](ctx context.Context, g *Throttle, items []T, send func([]T) error) error {
 	for len(items) > 0 {
 		p, err := g.Enter(ctx, len(items))

@@ -12,7 +12,7 @@ const (
 )
 
 // Latency is a moving average of durations, and of their deviation from it. The zero value has no
-// samples. An Estimate is not safe for concurrent use.
+// samples. A Latency is not safe for concurrent use.
 type Latency struct {
 	mean, deviation time.Duration
 	sampled         bool

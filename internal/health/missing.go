@@ -57,7 +57,7 @@ func FindMissing(assigned RangesBySet, all []Set, moves []*seqpb.MoveStatus) Ran
 	return missing
 }
 
-// ConfirmedMissing returns what two calls of Find, each on a new status, agree on. The Sets answer at different moments, so
+// ConfirmedMissing returns what two calls of FindMissing, each on a new status, agree on. The Sets answer at different moments, so
 // keys that have just moved can seem to be nowhere once.
 func ConfirmedMissing(first, second RangesBySet) RangesBySet {
 	confirmed := RangesBySet{}
@@ -84,7 +84,7 @@ func bySpace(texts []string) map[string][]sets.Range {
 	return ranges
 }
 
-// MissingProblems describes the result of Find.
+// MissingProblems describes the result of FindMissing.
 func MissingProblems(missing RangesBySet) (problems []Problem) {
 	for _, name := range slices.SortedFunc(maps.Keys(missing), brief.CompareNames) {
 		keys := brief.Ranges(missing[name])

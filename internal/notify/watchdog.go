@@ -10,7 +10,7 @@ import (
 // This file limits how long work may go on without progress. It suits work whose duration
 // depends on the amount of data, for which any fixed limit is either too short or too long.
 
-// pollInterval is how often Follow looks for progress.
+// pollInterval is how often FollowWatchdog looks for progress.
 const pollInterval = 20 * time.Millisecond
 
 type watchdog struct {
@@ -61,7 +61,7 @@ func innermost(ctx context.Context) *watchdog {
 	return w
 }
 
-// WatchdogLeft returns the time until the innermost WithTimeout in ctx ends if there is no further progress.
+// WatchdogLeft returns the time until the innermost WithWatchdog in ctx ends if there is no further progress.
 // It returns false if ctx has none.
 func WatchdogLeft(ctx context.Context) (time.Duration, bool) {
 	if w := innermost(ctx); w != nil {
@@ -70,8 +70,8 @@ func WatchdogLeft(ctx context.Context) (time.Duration, bool) {
 	return 0, false
 }
 
-// FollowWatchdog restarts the time of every WithTimeout in ctx whenever done returns more than ever before.
-// Work that is undone and repeated is thus no progress. Follow returns when ctx ends.
+// FollowWatchdog restarts the time of every WithWatchdog in ctx whenever done returns more than ever before.
+// Work that is undone and repeated is thus no progress. FollowWatchdog returns when ctx ends.
 func FollowWatchdog(ctx context.Context, done func() uint64) {
 	for most := done(); Pause(ctx, pollInterval); {
 		now := done()

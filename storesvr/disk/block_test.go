@@ -25,7 +25,7 @@ import (
 
 func drawRecord(rt *rapid.T) state.Record {
 	floor := rapid.Uint64Range(0, uint64(terms.MaxSeq)).Draw(rt, "floor") >> rapid.IntRange(0, 63).Draw(rt, "shift")
-	r := state.Record{Floor: terms.Seq(floor), Bound: terms.Seq(floor), GapAtFloor: rapid.Bool().Draw(rt, "hole"), Moved: rapid.Bool().Draw(rt, "moved")}
+	r := state.Record{Floor: terms.Seq(floor), Bound: terms.Seq(floor), GapAtFloor: rapid.Bool().Draw(rt, "gap"), Moved: rapid.Bool().Draw(rt, "moved")}
 	if rapid.Bool().Draw(rt, "raised") {
 		r.Margins = terms.Seq(rapid.Uint64Range(0, uint64(terms.MaxSeq)).Draw(rt, "by") >> rapid.IntRange(0, 63).Draw(rt, "raised shift"))
 	}

@@ -239,7 +239,7 @@ func (s *dirFixture) readState(t *testing.T, st *Store) {
 			t.Errorf("key %v: %+v %v, want %+v", k, got, ok, want)
 		}
 		if got := st.Gaps(k); !slices.Equal(got, s.gaps[k]) {
-			t.Errorf("ledger of key %v: %v, want %v", k, got, s.gaps[k])
+			t.Errorf("gaps of key %v: %v, want %v", k, got, s.gaps[k])
 		}
 	}
 	for _, k := range s.absent {
@@ -482,7 +482,7 @@ func TestLookupDetectsCorruptChildPointer(t *testing.T) {
 			})
 			try(func() {
 				if got := d.State.Gaps(k); !slices.Equal(got, s.gaps[k]) {
-					t.Errorf("ledger of key %v: %v, want %v", k, got, s.gaps[k])
+					t.Errorf("gaps of key %v: %v, want %v", k, got, s.gaps[k])
 				}
 			})
 		}

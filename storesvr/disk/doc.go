@@ -18,7 +18,7 @@
 //     block writes.
 //   - A directory is rejected, and never reset, if it belongs to another cluster, Set or node, has
 //     an unknown format, or lacks a file. The error names the path, the found and expected values,
-//     and the remedy. Formats of earlier releases are converted (internal/upgrade).
+//     and the remedy. Formats of earlier releases are converted (subpackage upgrade).
 //
 // Changes reach the file in two steps. A checkpoint is small and frequent, and keeps the replay
 // short. A flush merges the journal into the blocks. It rewrites most of the file, because names are

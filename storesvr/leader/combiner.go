@@ -75,7 +75,7 @@ type combiner struct {
 	fastest time.Duration
 }
 
-// newCombiner returns a Combiner. One commit holds at most the given numbers of batches and operations.
+// newCombiner returns a combiner. One commit holds at most the given numbers of batches and operations.
 // overlaps reports whether the next commit may begin before the previous one has ended.
 func newCombiner(commit commitRound, maxBatches, maxOps int, overlaps func() bool) *combiner {
 	return &combiner{commit: commit, maxBatches: maxBatches, maxOps: maxOps, overlaps: overlaps, full: make(chan struct{}, 1)}

@@ -12,11 +12,11 @@ const (
 	// The second commit begins no sooner than this share of the fastest recent commit after the first.
 	// Two commits that began together would stay together, and act like one.
 	staggerPercent = 35
-	// fastestRise is the share of the difference, as a divisor, by which a slower commit raises Combiner.fastest.
+	// fastestRise is the share of the difference, as a divisor, by which a slower commit raises combiner.fastest.
 	fastestRise = 64
 )
 
-// flight is a commit that runs beside the Combiner's goroutine.
+// flight is a commit that runs beside the combiner's goroutine.
 type flight struct {
 	began time.Time
 	// proposed is closed once no later round can overtake this one. answered is closed after that, when this

@@ -16,7 +16,7 @@ import (
 
 func always() bool { return true }
 
-// scripted is a Combiner whose commits the test ends. Each batch is named by one letter.
+// scripted is a combiner whose commits the test ends. Each batch is named by one letter.
 type scripted struct {
 	*combiner
 	t       *testing.T

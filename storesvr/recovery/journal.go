@@ -135,7 +135,7 @@ func (e JournalEntry) follows(f backup.Summary) bool {
 
 // Served returns the restores after which some Sets of a cluster may have issued numbers. The Sets are about to be
 // restored in the cluster with the given ID. A restore into another cluster concerns them all, because that
-// cluster may have divided the keys differently. unopened identifies their data as in Entry.Pending, if that is
+// cluster may have divided the keys differently. unopened identifies their data as in JournalEntry.Pending, if that is
 // known never to have served.
 func (j *Journal) Served(cluster, targetID string, sets, unopened []string) (served []JournalEntry) {
 	for _, e := range j.entries {

@@ -18,7 +18,7 @@ func Check(s *State) error {
 		return fmt.Errorf("state: %d sections kept, %d at bootstrap", len(m.Sections), m.Genesis.Sections)
 	}
 	if m.Untouched < m.Margins || m.Untouched > terms.MaxSeq || m.LeaseMax < m.Lease {
-		return fmt.Errorf("state: raised by %d with untouched keys at %d, leases of %v with the longest of %v", m.Margins, m.Untouched, m.Lease, m.LeaseMax)
+		return fmt.Errorf("state: margins of %d with untouched keys at %d, leases of %v with the longest of %v", m.Margins, m.Untouched, m.Lease, m.LeaseMax)
 	}
 	if err := m.Users.Check(); err != nil {
 		return fmt.Errorf("state: %w", err)
@@ -90,7 +90,7 @@ func CheckKey(s *State, k terms.Key, rec Record, gaps []Gap) error {
 	case rec.Epoch > epoch:
 		return bad(fmt.Sprintf("acquired after the section's epoch %d", epoch))
 	case rec.Margins > s.Meta.Margins:
-		return bad(fmt.Sprintf("raised by more than the set's %d", s.Meta.Margins))
+		return bad(fmt.Sprintf("margins above the set's %d", s.Meta.Margins))
 	case rec.Epoch != 0 && s.held(k.Section(s.Meta.Genesis.Sections), rec.Epoch) && (rec.Margins != s.Meta.Margins || s.Meta.Closed != ""):
 		return bad("held by a live owner, but not written since the set was closed")
 	case rec.Epoch != 0 && rec.Moved:

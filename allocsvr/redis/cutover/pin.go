@@ -20,7 +20,7 @@ var ErrServerChanged = errors.New("another Redis process answered during the sca
 var runID = regexp.MustCompile(`(?m)^run_id:\w+`)
 
 // Pinned calls scan with a single connection, which is never redialed. A proxy could still switch
-// servers, so Do returns ErrChanged if the run_id in Redis INFO changes during the scan. That check
+// servers, so Pinned returns ErrServerChanged if the run_id in Redis INFO changes during the scan. That check
 // is skipped if the server denies INFO.
 func Pinned(ctx context.Context, c *redis.Client, scan func(*redis.Conn) error) error {
 	conn := c.Conn()

@@ -28,7 +28,7 @@ type SpooledRow struct {
 	Position terms.Position
 	Key      string
 	Number   int64
-	// Line and Identity are those of the counters.Row.
+	// Line and Identity are those of the Row.
 	Line     int
 	Identity uint64
 	// IsFingerprint is true if Key is the text of a fingerprint.

@@ -13,7 +13,7 @@ import (
 const prefillWorkers = 8
 
 type prefiller interface {
-	// prefill raises the counters of the steady workload's first n names to at least 1.
+	// prefill advances the counters of the steady workload's first n names to at least 1.
 	prefill(ctx context.Context, n int) error
 }
 

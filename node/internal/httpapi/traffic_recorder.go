@@ -33,7 +33,7 @@ type counts struct {
 
 // TrafficRecorder samples request metrics in the background.
 type TrafficRecorder struct {
-	// Top is the sampler for the node's requests. The Recorder tells it when a sampling period ends.
+	// Top is the sampler for the node's requests. The TrafficRecorder tells it when a sampling period ends.
 	Top *traffic.Sampler
 
 	stop context.CancelFunc
@@ -44,7 +44,7 @@ type TrafficRecorder struct {
 	samples []*seqpb.TrafficSample
 }
 
-// RecordTraffic starts a Recorder that periodically samples the given functions' cumulative counters.
+// RecordTraffic starts a TrafficRecorder that periodically samples the given functions' cumulative counters.
 func RecordTraffic(snapshot func() []dispatch.Series, work func() Work) *TrafficRecorder {
 	ctx, stop := context.WithCancel(context.Background())
 	r := &TrafficRecorder{stop: stop, Top: traffic.NewSampler(time.Now())}

@@ -146,7 +146,7 @@ func cut(ctx context.Context, owned []holding, planned []transfer, measure balan
 	return moves, nil
 }
 
-// byWidth is the Measure that weighs ranges by their numbers of positions.
+// byWidth is the balanceMeasure that weighs ranges by their numbers of positions.
 func byWidth(_ context.Context, _ string, ranges []sets.Range, most uint64) ([]sets.Range, uint64, error) {
 	var first []sets.Range
 	var weight uint64
