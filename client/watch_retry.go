@@ -108,10 +108,10 @@ func (f *watchFailures) newRetry(before *watchRetry, id terms.Key, why *reply) *
 		c.routes.refreshFor(r.set)
 	}
 	r.due = time.Time{}
-	switch {
-	case next == stepNow:
+	switch next {
+	case stepNow:
 		r.redirects++
-	case next == stepFail:
+	case stepFail:
 		r.permanent = true
 	default:
 		r.overdue = now.Sub(r.lost) >= c.opts.defaultTimeout
