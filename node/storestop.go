@@ -84,7 +84,9 @@ func (s *Store) askRelease(ctx context.Context) (*seqpb.RebalanceReply, error) {
 // stopping stores exit.
 func (s *Store) neededForQuorum(ctx context.Context) bool {
 	var others []state.StoreNode
+	var knowsStores bool
 	err := s.Inspect(func(_ uint64, st *state.State) {
+		knowsStores = len(st.Meta.Stores) > 0
 		for id, store := range st.Meta.Stores {
 			if id != s.admin.id {
 				others = append(others, store)
@@ -92,6 +94,11 @@ func (s *Store) neededForQuorum(ctx context.Context) bool {
 		}
 	})
 	if _, votes := s.Membership(); err != nil || !votes {
+		return false
+	}
+	if !knowsStores && !s.Standing().AlwaysAlone {
+		// This store crashed before its first checkpoint, and has followed no leader since. It would
+		// take itself for the only store, and wait for a release that nobody can make.
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, stopCallTimeout)

@@ -38,3 +38,24 @@ func TestStoreGetsMoreTimeToStopWhileSectionsAreReleased(t *testing.T) {
 		return elapsed+left > limit
 	})
 }
+
+// After a crash, a store knows only its last checkpoint until a leader tells it what is committed.
+func TestStoreThatHasAppliedNothingStopsWithoutALeader(t *testing.T) {
+	c := start(t, Options{Stores: 3, Allocs: 1})
+	c.allocs[0].kill()
+	for _, m := range c.stores {
+		m.kill()
+	}
+	alone := c.stores[0]
+	must(t, c.restartStore(alone))
+	must(t, alone.node.Inspect(func(_ uint64, st *state.State) {
+		if len(st.Stores) > 0 {
+			t.Errorf("the store knows %d stores, so the test proves nothing", len(st.Stores))
+		}
+	}))
+
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	alone.running = false
+	must(t, alone.node.Shutdown(ctx))
+}
