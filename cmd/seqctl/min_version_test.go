@@ -20,3 +20,14 @@ func TestClusterOfAnOlderReleaseGetsNoSpaceChange(t *testing.T) {
 		}
 	}
 }
+
+func TestSpaceIsNotAddedWhileAnotherSetRunsAnOlderRelease(t *testing.T) {
+	old := healthy()
+	old.Sets[0].Name, old.Sets[0].ClusterVersion = "old", state.MinVersion-1
+	other := scripted(t, replies{"Status": {old}})
+	upgraded := healthy()
+	upgraded.MapVersion = 2
+	list := &seqpb.SetListReply{Sets: []*seqpb.SetSummary{{Name: upgraded.Sets[0].Name}, {Name: "old", Stores: []string{other.addr}}}}
+	s := scripted(t, replies{"Status": {upgraded}, "SetList": {list}})
+	expectRun(t, s.addr, "", "space add trial:name", 1, "set old is at cluster version")
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -130,13 +131,18 @@ func UpgradedSets(ctx context.Context, a *app.App) ([]answers.Set, error) {
 // requireMinVersion makes the same check for a change that does not need all Sets. It passes over a Set that does
 // not answer.
 func requireMinVersion(ctx context.Context, a *app.App) error {
-	rep, err := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
-	for _, s := range rep.GetSets() {
-		if err == nil && s.Sections > 0 {
-			err = state.CheckMinVersion(s.Name, s.ClusterVersion)
+	view, err := allsets.Ask(ctx, a)
+	if err != nil {
+		return err
+	}
+	for i := range view.Sets {
+		if s := &view.Sets[i]; s.Sections > 0 {
+			if err := state.CheckMinVersion(s.Name, s.ClusterVersion); err != nil {
+				return err
+			}
 		}
 	}
-	return err
+	return nil
 }
 
 // confirmSpace returns the space of a reply, once the servers know it.
