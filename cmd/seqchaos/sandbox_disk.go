@@ -20,7 +20,7 @@ func mountDisk(dir string) error {
 	return runTool([]string{"mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%dm,mode=700", diskMB), "tmpfs", dir})
 }
 
-// fillDisk uses up the free space of a file system that is no larger than MountDisk's.
+// fillDisk uses up the free space of a file system that is no larger than mountDisk's.
 func fillDisk(dir string) (free func() error, err error) {
 	file, err := os.Create(filepath.Join(dir, "filler"))
 	if err != nil {

@@ -46,8 +46,10 @@ const (
 	generationInterval = time.Minute
 )
 
-// BootstrapMode is like FoundClosed, but also returns the reason if this node cannot tell yet. It
-// must then not bootstrap the Set.
+// BootstrapMode reports whether a newly bootstrapped Set must stay out of service until it is
+// restored from a backup. A request from one initial member is enough, because the others may
+// wrongly take the Set for a new one. If this node cannot tell yet, whyUnknown says why, and the
+// node must not bootstrap the Set.
 func (g *Group) BootstrapMode() (closed bool, whyUnknown string) {
 	if g.cfg.FoundClosed || g.host.peerWantsClosed.Load() {
 		return true, ""
