@@ -54,15 +54,15 @@ func TestEachOperationChangesOnlyExpectedRecordFields(t *testing.T) {
 		change  func(*oneOwner)
 		changes string
 	}{
-		"reserve": {false, func(w *oneOwner) { w.must(Op{Kind: OpReserve, Step: 9}) }, "Bound Epoch Moved"},
-		"extend":  {true, func(w *oneOwner) { w.must(Op{Kind: OpReserve, Cur: 9, Step: 99}) }, "Floor Bound HoleAtFloor"},
-		"release": {true, func(w *oneOwner) { w.must(Op{Kind: OpReleaseKey, Cur: 9}) }, "Floor Bound Epoch HoleAtFloor"},
-		"advance": {false, func(w *oneOwner) { w.must(Op{Kind: OpAdvance, To: 99}) }, "Floor Bound"},
-		"seed":    {false, func(w *oneOwner) { w.must(Op{Kind: OpAdvance, To: 99, Issued: true}) }, "Floor Bound HoleAtFloor"},
+		"reserve":      {false, func(w *oneOwner) { w.must(Op{Kind: OpReserve, Step: 9}) }, "Bound Epoch Moved"},
+		"reserve more": {true, func(w *oneOwner) { w.must(Op{Kind: OpReserve, Cur: 9, Step: 99}) }, "Floor Bound GapAtFloor"},
+		"release":      {true, func(w *oneOwner) { w.must(Op{Kind: OpReleaseKey, Cur: 9}) }, "Floor Bound Epoch GapAtFloor"},
+		"advance":      {false, func(w *oneOwner) { w.must(Op{Kind: OpAdvance, To: 99}) }, "Floor Bound"},
+		"seed":         {false, func(w *oneOwner) { w.must(Op{Kind: OpAdvance, To: 99, Issued: true}) }, "Floor Bound GapAtFloor"},
 		"allocate exactly": {false, func(w *oneOwner) {
 			w.setExact(true)
 			w.must(allocOp(1, 1))
-		}, "Floor Bound HoleAtFloor"},
+		}, "Floor Bound GapAtFloor"},
 		"lose the owner": {true, func(w *oneOwner) {
 			w.apply(Expire{Session: 1, Incarnation: 1})
 			w.apply(Settle{Epoch: 1, Keys: []terms.Key{w.key}, Done: true})

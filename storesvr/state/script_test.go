@@ -63,7 +63,7 @@ func (sc *script) run(t *testing.T, d *datadriven.TestData) string {
 	session, inc := arg[terms.SessionID](t, d, "session"), arg[terms.Incarnation](t, d, "inc")
 	node := textArg(d, "node", "")
 	switch d.Cmd {
-	case "found":
+	case "bootstrap":
 		return formatReply(sc.apply(Genesis{
 			Cluster: "c", ClusterID: "id", Set: "s1",
 			Sections: arg[uint32](t, d, "sections"), Spaces: terms.DefaultSpaces(), Lease: durationArg(t, d, "lease"),
@@ -179,9 +179,9 @@ func ops(t *testing.T, d *datadriven.TestData) []Op {
 		}
 		op := Op{To: terms.Seq(num("to")), IfNone: num("if-none") == 1, Epoch: terms.Epoch(num("epoch")), Cur: terms.Seq(num("cur")), Step: terms.Seq(num("step"))}
 		switch f[0] {
-		case "extend":
+		case "reserve":
 			op.Kind, op.Key = OpReserve, uid(n)
-		case "return":
+		case "release-key":
 			op.Kind, op.Key = OpReleaseKey, uid(n)
 		case "advance":
 			op.Kind, op.Key = OpAdvance, uid(n)
