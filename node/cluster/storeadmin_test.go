@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestFollowersForwardAdminRPCs(t *testing.T) {
+func TestFollowersAuthorizeAndRedirectAdminRPCs(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	c := start(t, Options{Allocs: 2})
@@ -21,28 +21,19 @@ func TestFollowersForwardAdminRPCs(t *testing.T) {
 	follower := usersOf(t, c.StoreAddrs()[n]).conn
 	ctx, a1 := within(t, time.Minute), &seqpb.DrainRequest{Node: "a1"}
 
-	if r, err := follower.SetList(ctx, &seqpb.SetListRequest{}); len(r.GetSets()) != 1 {
-		t.Errorf("SetList: %v, %v", r, err)
-	}
-	forwarded := access.With(ctx, access.Caller{Addr: "127.0.0.1:1"})
-	if r, err := follower.Undrain(forwarded, a1); r.GetRefusal().GetCode() != seqpb.RefusalCode_REFUSAL_NOT_LEADER {
-		t.Errorf("a forwarded call was not redirected: %v, %v", r, err)
-	}
-	lastProgress := func(q *seqpb.DrainRequest) (last *seqpb.DrainProgress) {
-		stream, err := follower.Drain(ctx, q)
-		must(t, err)
-		defer stream.Close()
-		for p, err := stream.Recv(); err == nil; p, err = stream.Recv() {
-			last = p
+	redirected := func(call string, r *seqpb.Refusal, err error) {
+		t.Helper()
+		if r.GetCode() != seqpb.RefusalCode_REFUSAL_NOT_LEADER {
+			t.Errorf("%s was not redirected: %v, %v", call, r, err)
 		}
-		return last
 	}
-	if p := lastProgress(a1); !p.GetDone() {
-		t.Errorf("Drain: %v", p)
-	}
-	if p := lastProgress(&seqpb.DrainRequest{Node: "missing"}); p.GetRefusal().GetCode() != seqpb.RefusalCode_REFUSAL_INVALID {
-		t.Errorf("Drain of an unknown node: %v", p)
-	}
+	list, err := follower.SetList(ctx, &seqpb.SetListRequest{})
+	redirected("SetList", list.GetRefusal(), err)
+	stream, err := follower.Drain(ctx, a1)
+	must(t, err)
+	defer stream.Close()
+	progress, err := stream.Recv()
+	redirected("Drain", progress.GetRefusal(), err)
 
 	u := usersOf(t, c.Endpoints().RPC)
 	u.token = u.add(&seqpb.User{Name: "admin", Role: "admin"})
@@ -54,7 +45,6 @@ func TestFollowersForwardAdminRPCs(t *testing.T) {
 		}
 		return err != nil && status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED
 	})
-	if r, err := follower.Undrain(access.WithToken(ctx, u.token), a1); err != nil || r.Refusal != nil {
-		t.Errorf("Undrain as admin: %v, %v", r, err)
-	}
+	r, err := follower.Undrain(access.WithToken(ctx, u.token), a1)
+	redirected("Undrain as admin", r.GetRefusal(), err)
 }
