@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -20,6 +21,7 @@ const (
 	NoSets              Kind = "no_sets"
 	SetUnreachable      Kind = "set_unreachable"
 	SetClosed           Kind = "set_closed"
+	SetOutdated         Kind = "set_outdated"
 	ReplicasDiverged    Kind = "replicas_diverged"
 	DataDeleted         Kind = "data_deleted"
 	NoQuorum            Kind = "no_quorum"
@@ -80,6 +82,7 @@ func (s *Set) problems(now time.Time) []Problem {
 	in.checkQuorum()
 	in.checkDisks()
 	if s.Leader() != nil { // Only a leader reports the data that these checks need.
+		in.checkVersion()
 		in.checkReplication()
 		in.checkBackups()
 		in.checkBackupCoverage()
@@ -120,6 +123,16 @@ func (s *inspection) checkData() {
 			Kind: ReplicasDiverged, Bad: true, Command: "seqctl backup FILE --data DIR",
 			Why: `The correct replica is unknown. Follow "Replicas have diverged" in the recovery guide.`,
 		}, "Set %s: %s", s.Name, s.Differ)
+	}
+}
+
+// checkVersion finds a Set that an upgrade has left out. A leader of this release raises its Set before it serves.
+func (s *inspection) checkVersion() {
+	if s.ClusterVersion > 0 && s.ClusterVersion < terms.MinClusterVersion {
+		s.add(Problem{
+			Kind: SetOutdated, Command: "seqctl nodes",
+			Why: "Migrations, restores and changes of spaces are refused. Stop the whole cluster, and upgrade all nodes.",
+		}, "Set %s is at cluster version %d, and this release needs %d", s.Name, s.ClusterVersion, terms.MinClusterVersion)
 	}
 }
 

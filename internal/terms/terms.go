@@ -48,6 +48,9 @@ const BlockSize = 1 << BlockShift
 // NameBytesMax is the longest name accepted, in bytes.
 const NameBytesMax = 128
 
+// MinClusterVersion is the cluster version of the previous release. A Set never serves below it.
+const MinClusterVersion = 10
+
 // These are the limits of the directory. A bootstrap that exceeded them would never finish.
 const (
 	SpacesMax     = 1 << 10

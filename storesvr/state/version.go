@@ -2,14 +2,16 @@ package state
 
 import (
 	"fmt"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // MaxVersion is the highest cluster version that this binary understands.
 // docs/develop/storage-formats.md describes how to add one.
 const MaxVersion = 10
 
-// MinVersion is the cluster version of the previous release. A Set never serves below it.
-const MinVersion = 10
+// MinVersion is the lowest cluster version at which a Set serves.
+const MinVersion = terms.MinClusterVersion
 
 // CheckMinVersion returns an error if a running Set is below MinVersion. Its nodes are then of a release
 // that ignores what it does not know in a request.
