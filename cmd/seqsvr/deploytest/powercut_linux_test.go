@@ -60,7 +60,7 @@ func TestFilesReportedAsWrittenSurviveAPowerCut(t *testing.T) {
 		survives("scheduled/")
 
 		awaitReady(n.start(on("10.0.0.2", "seqsvr run --data /var/lib/second")))
-		n.run(on("10.0.0.2", "seqctl restore disk/chat.seqbackup --margin 100000 --yes"))
+		n.run(on("10.0.0.2", "seqctl restore disk/chat.seqbackup --margin 100000 --merge --yes"))
 		survives(".seqsvr-restores.json")
 	})
 }
