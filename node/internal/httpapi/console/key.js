@@ -68,7 +68,7 @@ export function open(name, space = "") {
   $("#record").innerHTML = `
     <div class="now"><div><p>Last number of <b>${esc(of)} ${esc(quote(name))}</b><span id="asof"></span></p><h1 class="big" id="big">…</h1></div><ol class="tape" id="tape" aria-label="Last numbers seen"></ol></div>
     <dl class="figures part" id="facts"></dl>
-    <div class="part"><h2>Declared gaps</h2><div class="life" id="life" aria-hidden="true"></div><ul class="holes" id="holes"></ul></div>`;
+    <div class="part"><h2>Declared gaps</h2><div class="life" id="life" aria-hidden="true"></div><ul class="gaps" id="gaps"></ul></div>`;
 }
 
 /** Reads the key again, unless an earlier call still waits. */
@@ -114,6 +114,6 @@ export function paint() {
   let at = 0, life = "";      // The bar is only a picture, so it may round.
   for (const h of k.gaps) { life += `<i style="flex:${h.from - at}"></i><i class="gone" style="flex:${h.to - h.from + 1}"></i>`; at = Number(h.to); }
   fill($("#life"), k.current > at ? life + `<i style="flex:${Number(k.current) - at}"></i>` : life);
-  fill($("#holes"), k.gaps.map(h => `<li><span>${num(h.from)} – ${num(h.to)}</span><span>${esc(h.cause || "")}</span></li>`).join("")
+  fill($("#gaps"), k.gaps.map(h => `<li><span>${num(h.from)} – ${num(h.to)}</span><span>${esc(h.cause || "")}</span></li>`).join("")
     || `<li class="none">${k.current ? `None. Every number from 1 to ${num(k.current)} was issued.` : "None: it has no number yet."}</li>`);
 }
