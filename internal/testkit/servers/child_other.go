@@ -4,5 +4,5 @@ package servers
 
 import "syscall"
 
-// dieWithParent does nothing, because only Linux supports it.
-func dieWithParent(*syscall.SysProcAttr) {}
+// childAttr sets nothing, because only Linux ends a child with its parent, and only there do the tests run as root.
+func childAttr(uint32) *syscall.SysProcAttr { return nil }

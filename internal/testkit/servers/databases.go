@@ -109,7 +109,7 @@ func shortTempDir(t testing.TB) string {
 type server struct {
 	t        testing.TB
 	bin, dir string
-	user     *syscall.Credential
+	uid      uint32
 }
 
 func newServer(t testing.TB, program, debianDir string) *server {
@@ -131,15 +131,14 @@ func newServer(t testing.TB, program, debianDir string) *server {
 		id, err := strconv.Atoi(nobody.Uid)
 		must(t, err)
 		must(t, os.Chown(dir, id, id))
-		s.user = &syscall.Credential{Uid: uint32(id), Gid: uint32(id)}
+		s.uid = uint32(id)
 	}
 	return s
 }
 
 func (s *server) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(filepath.Join(s.bin, program), args...)
-	cmd.Dir, cmd.SysProcAttr = s.dir, &syscall.SysProcAttr{Setpgid: true, Credential: s.user}
-	dieWithParent(cmd.SysProcAttr)
+	cmd.Dir, cmd.SysProcAttr = s.dir, childAttr(s.uid)
 	return cmd
 }
 
