@@ -43,8 +43,12 @@ func smallRepository(t *testing.T) string {
 		"nested/process_test.go":  {Data: []byte(processTest)},
 		"nested/go.mod":           {Data: []byte(nestedModule)},
 	}))
-	for _, name := range []string{"testkit/testenv", "ports"} {
+	for _, name := range []string{"testkit/testenv", "wire/nodeaddr"} {
 		Must(t, os.CopyFS(filepath.Join(root, "internal", name), os.DirFS("../../"+name)))
+	}
+	// These files need further packages.
+	for _, name := range []string{"leak.go", "oddnames.go", "testlog.go"} {
+		Must(t, os.Remove(filepath.Join(root, "internal/testkit/testenv", name)))
 	}
 	// Go caches no result that depends on a file that has just been written.
 	past := time.Now().Add(-time.Hour)
