@@ -48,6 +48,9 @@ const (
 	// devRaftTimeout is long enough to avoid spurious elections on a busy laptop, and short enough
 	// for a fast start.
 	devRaftTimeout = 400 * time.Millisecond
+	// devRequestIDs keeps retries in exact spaces safe for 20 minutes at 2,000 calls a second, which is more
+	// than the least budget of a store allows. The memory is taken only as IDs arrive.
+	devRequestIDs = 2_400_000
 )
 
 func devCommand() *cobra.Command {
@@ -211,6 +214,7 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 		Listen: f.listen, Redis: f.redis, HTTP: f.http,
 		LeaseTTL: f.leaseTTL, RaftTimeout: f.raftTimeout, Steps: steps, NameSteps: nameSteps, StopLinger: time.Millisecond,
 		Faults: true,
+		Store:  func(c *node.StoreConfig) { c.RequestIDs = devRequestIDs },
 		Alloc:  func(c *node.AllocConfig) { c.RedisDatabases, c.AdminOnRPC = databases, new(true) },
 		Logger: log,
 	})

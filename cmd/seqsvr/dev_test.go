@@ -4,11 +4,13 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/binary"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -216,4 +218,30 @@ func TestDevRejectsInvalidFlags(t *testing.T) {
 			t.Errorf("%q: exit %d, %q", args, code, stderr.String())
 		}
 	}
+}
+
+func TestDevRecognizesARetryAfterOneAndAHalfMillionRequests(t *testing.T) {
+	testenv.Long(t)
+	d := startDev(t, "--stores=1", "--allocs=1")
+	c, err := client.Dial(t.Context(), []string{d.listen})
+	testenv.Must(t, err)
+	defer c.Close()
+	const batch, batches = 1000, 1500
+	firstNumberOf := func(n uint32) int64 {
+		requests := make([]client.Request, batch)
+		for i := range requests {
+			requests[i] = client.Request{Key: client.Name("conv", strconv.Itoa(i)), N: 1}
+			binary.BigEndian.PutUint32(requests[i].RequestID[:], n+1)
+		}
+		results, err := c.AllocMany(t.Context(), requests)
+		testenv.Must(t, err)
+		return results[0].First
+	}
+	for n := range uint32(batches) {
+		firstNumberOf(n)
+	}
+	if got := firstNumberOf(0); got != 1 {
+		t.Errorf("the retry of the first request got %d", got)
+	}
+	d.end(t)
 }
