@@ -21,7 +21,11 @@ want("GET of none", r.get("py:none"), None)
 want("MGET", r.mget("py:room", "py:none"), [b"5010", None])
 want("EXISTS", r.exists("py:room", "py:none"), 1)
 want("SET", r.set("py:room", 6000), True)
-want("SET with NX and EX", r.set("py:room", 7000, nx=True, ex=10), None)
+want("SET with NX", r.set("py:room", 7000, nx=True), None)
+try:
+    sys.exit(f"SET took a lifetime: {r.set('py:room', 7000, nx=True, ex=10)!r}")
+except redis.ResponseError as e:
+    want("the setting", "redis_ignore_lifetimes" in str(e), True)
 want("PERSIST", r.persist("py:room"), False)
 want("TTL", r.ttl("py:room"), -1)
 try:
