@@ -66,7 +66,7 @@ func TestOpenIMRecoversItsCountersAndGoesBack(t *testing.T) {
 	run(openIMData, true)
 	run("export SEQ_SERVER="+lost+"; seqctl --space openim alloc si_1_2 -n 90; seqctl backup old.seqbackup", true)
 	run(openIMScript(t, "Recover lost counters"), true)
-	run("seqctl restore old.seqbackup --counters openim=stored.csv --yes", true, "3 keys are new, 1 ahead")
+	run("seqctl restore old.seqbackup --counters openim=stored.csv --redis-databases 0=openim --yes", true, "3 keys are new, 1 ahead")
 	run("seqctl --space openim alloc si_1_2 -o json", true, `"first":116,`)
 	run("seqctl --space openim alloc si_new -o json", true, `"first":1,`)
 
