@@ -115,6 +115,10 @@ func TestClientWhoseCallsAllFailLearnsThatItsSeedLeadsToAnotherCluster(t *testin
 	// The new cluster relays to no node of the old one.
 	seed.pointAt(next)
 	old.allocs[0].kill()
+	// The first call may still be sent on the broken connection, so it must be one that the client repeats.
+	if _, err := cl.Current(within(t, time.Minute), client.UID(1)); !errors.Is(err, client.ErrWrongCluster) {
+		t.Errorf("the read got %v", err)
+	}
 	if _, err := cl.Alloc(within(t, time.Minute), client.UID(1)); !errors.Is(err, client.ErrWrongCluster) {
 		t.Errorf("got %v", err)
 	}
