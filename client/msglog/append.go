@@ -1,10 +1,12 @@
 package msglog
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"unicode/utf8"
 
@@ -18,6 +20,12 @@ type Entry struct {
 	Body             []byte
 	// Columns has values for Config.Columns, as text that the database converts. An absent column is NULL.
 	Columns map[string]string
+}
+
+// clone is needed because a cancelled call returns while its statements go on, and its caller may then reuse the entry.
+func (e Entry) clone() *Entry {
+	e.Body, e.Columns = bytes.Clone(e.Body), maps.Clone(e.Columns)
+	return &e
 }
 
 // Receipt identifies a stored message.
@@ -55,7 +63,7 @@ func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) 
 // The caller cannot supply its own transaction. The Log needs to roll back when it retries, and
 // needs to see the latest commits.
 func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []byte, with func(tx *sql.Tx, seq int64) error) (Receipt, error) {
-	receipts, err := l.append(ctx, []addressed{{conversation, &Entry{ID: id, Body: body}}}, with)
+	receipts, err := l.append(ctx, []addressed{{conversation, Entry{ID: id, Body: body}.clone()}}, with)
 	if own, ok := errors.AsType[callerError](err); ok {
 		return Receipt{}, own.error
 	}
@@ -73,7 +81,7 @@ func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []by
 // the others still get the message. After an error, a receipt whose Seq is 0 means that the message may
 // be absent from that conversation; repeat the call with the same ID.
 func (l *Log) AppendMany(ctx context.Context, conversations []string, id string, body []byte) ([]Receipt, error) {
-	entry, listed := &Entry{ID: id, Body: body}, make(map[string]bool, len(conversations))
+	entry, listed := Entry{ID: id, Body: body}.clone(), make(map[string]bool, len(conversations))
 	messages := make([]addressed, len(conversations))
 	for i, c := range conversations {
 		if listed[c] {
@@ -97,8 +105,8 @@ func (l *Log) AppendMany(ctx context.Context, conversations []string, id string,
 // database rejects a row, the conversation's other entries fail with it; send them singly to find that row.
 func (l *Log) AppendBatch(ctx context.Context, entries []Entry) ([]Receipt, error) {
 	messages := make([]addressed, len(entries))
-	for i := range entries {
-		messages[i] = addressed{entries[i].Conversation, &entries[i]}
+	for i, e := range entries {
+		messages[i] = addressed{e.Conversation, e.clone()}
 	}
 	receipts, err := l.append(ctx, messages, nil)
 	if err != nil {

@@ -145,7 +145,7 @@ func sqliteMergesNames(column string) string {
 func (l *Log) checkTable(ctx context.Context) error { return l.checkOnce(ctx, true) }
 
 // checkOnce makes the checks for summaries, and those for the fence if the caller may write. One check runs at a
-// time, because a burst of first calls would otherwise open a connection for each.
+// time, because a burst of first calls would otherwise open a connection for each. If it hangs, the next call makes its own.
 func (l *Log) checkOnce(ctx context.Context, writes bool) error {
 	passed := func() bool { return l.fenceChecked.Load() || (!writes && l.summariesChecked.Load()) }
 	if passed() {
@@ -156,11 +156,13 @@ func (l *Log) checkOnce(ctx context.Context, writes bool) error {
 		return err
 	}
 	defer leave()
-	defer time.AfterFunc(l.silentAfter(), leave).Stop()
 	if passed() {
 		return nil
 	}
-	if err := l.check(ctx, writes); err != nil {
+	hung := time.AfterFunc(l.hungAfter(), leave)
+	defer hung.Stop()
+	answered := func() { hung.Reset(l.hungAfter()) }
+	if err := l.abandonable(ctx, func() error { return l.check(ctx, writes, answered) }); err != nil {
 		return fmt.Errorf("checking the table %s: %w", l.cfg.Table, cmp.Or(ctx.Err(), err))
 	}
 	l.summariesChecked.Store(true)
@@ -168,11 +170,12 @@ func (l *Log) checkOnce(ctx context.Context, writes bool) error {
 	return nil
 }
 
-func (l *Log) check(ctx context.Context, writes bool) error {
+func (l *Log) check(ctx context.Context, writes bool, answered func()) error {
 	selection := "SELECT seq, last_seq, created_ms, message_id, " + l.payload(nil) + " FROM $T WHERE FALSE AND " + l.isVisible()
 	if _, err := l.db.ExecContext(ctx, l.sql(selection)); err != nil {
 		return fmt.Errorf("it needs the columns of Log.Schema, Config.Columns and Config.Visible, and the right to select them: %w", err)
 	}
+	answered()
 	conn, err := l.db.Conn(ctx)
 	if err != nil {
 		return err
@@ -193,11 +196,13 @@ func (l *Log) check(ctx context.Context, writes bool) error {
 		if conn.QueryRowContext(ctx, names.Replace(p.query)).Scan(&found) == nil && found.Bool {
 			return errors.New(p.fault)
 		}
+		answered()
 	}
 	if writes {
-		if l.cfg.Dialect == MySQL && isMySQLReplica(ctx, conn) {
+		if l.cfg.Dialect == MySQL && isMySQLReplica(ctx, conn, names) {
 			return errors.New(isReplica)
 		}
+		answered()
 		if err := l.checkInsert(ctx, conn); err != nil {
 			return err
 		}
@@ -213,7 +218,7 @@ func (l *Log) checkInsert(ctx context.Context, conn *sql.Conn) (err error) {
 		_, err = conn.ExecContext(ctx, l.sql(l.dialect.probeInsert))
 	} else if tx, beginErr := conn.BeginTx(ctx, nil); beginErr == nil {
 		// SQLite needs its write lock even for no rows, and a hung writer must not stop the first read.
-		err = l.withShortLockWait(ctx, tx, func(tx *sql.Tx) error {
+		err = l.withShortLockWait(ctx, &transaction{Tx: tx}, func(tx *transaction) error {
 			_, err := tx.ExecContext(ctx, l.sql(l.dialect.probeInsert))
 			return err
 		}, false)
@@ -223,37 +228,4 @@ func (l *Log) checkInsert(ctx context.Context, conn *sql.Conn) (err error) {
 		return fmt.Errorf("it needs the keys of Log.Schema, the primary server, and %s, because even readers insert rows: %w", l.dialect.rights, err)
 	}
 	return nil
-}
-
-// isMySQLReplica reports whether the server is connected to a source that does not replicate it in turn. Such a
-// replica accepts writes by default. MariaDB and the versions of MySQL use different words.
-func isMySQLReplica(ctx context.Context, conn *sql.Conn) bool {
-	sources, _ := show(ctx, conn, "SHOW REPLICA STATUS", "SHOW SLAVE STATUS")
-	replicas, known := show(ctx, conn, "SHOW REPLICAS", "SHOW SLAVE HOSTS")
-	return known && slices.ContainsFunc(sources, func(source map[string]string) bool {
-		connected := cmp.Or(source["replica_io_running"], source["slave_io_running"]) == "Yes"
-		id := cmp.Or(source["source_server_id"], source["master_server_id"])
-		return connected && !slices.ContainsFunc(replicas, func(replica map[string]string) bool { return replica["server_id"] == id })
-	})
-}
-
-// show returns the rows of the first statement that the server accepts, with their columns' names in lower case.
-func show(ctx context.Context, conn *sql.Conn, statements ...string) (all []map[string]string, ok bool) {
-	for _, statement := range statements {
-		err := queryRows(ctx, conn, statement, nil, func(rows *sql.Rows) error {
-			names, err := rows.Columns()
-			values, targets := nullStrings(len(names))
-			err = cmp.Or(err, rows.Scan(targets...))
-			row := map[string]string{}
-			for i, name := range names {
-				row[strings.ToLower(name)] = values[i].String
-			}
-			all = append(all, row)
-			return err
-		})
-		if err == nil {
-			return all, true
-		}
-	}
-	return nil, false
 }

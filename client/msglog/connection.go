@@ -21,8 +21,37 @@ import (
 // stall is the time after which a step counts as slow. It exceeds a normal write.
 func (l *Log) stall() time.Duration { return max(l.cfg.Grace/10, 100*time.Millisecond) }
 
-// silentAfter is the time after which the Log's own statements of one transaction count as unanswered.
-func (l *Log) silentAfter() time.Duration { return l.cfg.Grace + 2*time.Second }
+// hungAfter is the longest time for which one connection may keep the appends on others waiting. MySQL has no shorter idle limit.
+func (l *Log) hungAfter() time.Duration { return max(l.cfg.Grace, time.Second) }
+
+// silentAfter is the time after which the Log's own statements of one transaction count as unanswered. It is long, so that
+// a slow database gets no more connections. But if the pool has only one, all other calls are waiting for it.
+func (l *Log) silentAfter() time.Duration {
+	if pool, _ := poolLimit(l.db); pool == 1 {
+		return l.hungAfter()
+	}
+	return l.cfg.Grace + 2*time.Second
+}
+
+// abandonable runs statements outside a transaction, and returns when ctx ends even if the driver does not.
+// The statements then go on, and must no longer use the caller's memory.
+func (l *Log) abandonable(ctx context.Context, statements func() error) error {
+	if ctx.Done() == nil {
+		return statements()
+	}
+	outcome := make(chan error, 1)
+	go func() { outcome <- statements() }()
+	select {
+	case err := <-outcome:
+		return err
+	case <-ctx.Done():
+		go func() {
+			defer l.watch(func() {})()
+			<-outcome
+		}()
+		return ctx.Err()
+	}
+}
 
 // transaction is a write transaction on a connection of its own.
 type transaction struct {
@@ -32,6 +61,9 @@ type transaction struct {
 	abort context.CancelFunc
 	// leave frees the transaction's slot of connectionSemaphore, and unwatch ends Log.watch. Both may be called more than once.
 	leave, unwatch func()
+	// idleMax is the idle time after which the server ends the transaction, or 0. On MySQL, the statement restore undoes that.
+	idleMax time.Duration
+	restore string
 }
 
 // begin starts a transaction. If its connection is slow to do so, one more competes with it.
@@ -49,7 +81,7 @@ func (l *Log) begin(ctx context.Context) (*transaction, error) {
 		case outcomes <- outcome{t, err}:
 		case <-wanted.Done():
 			if err == nil {
-				t.rollBack()
+				_ = t.end(wanted.Err())
 			}
 		}
 	}
@@ -131,18 +163,21 @@ func (l *Log) awaitsStandby(ctx context.Context, conn *sql.Conn) (waits bool) {
 	return conn.QueryRowContext(ctx, query).Scan(&waits) == nil && waits
 }
 
-func (t *transaction) commit() error {
+// end commits the transaction if failure is nil. Otherwise it rolls back, and returns failure.
+func (t *transaction) end(failure error) error {
 	defer t.release()
-	return t.Commit()
-}
-
-func (t *transaction) rollBack() {
-	defer t.release()
+	if failure == nil {
+		return t.Commit()
+	}
 	defer time.AfterFunc(cleanupTimeout, t.abort).Stop()
 	_ = t.Rollback() // After an error, the driver closes the connection, which has the same effect.
+	return failure
 }
 
 func (t *transaction) release() {
+	if t.restore != "" {
+		t.restoreSettings()
+	}
 	if t.conn != nil {
 		t.conn.Close()
 	}

@@ -83,7 +83,7 @@ func (d *delivery) deliver(ctx context.Context, runs []*run) (down bool) {
 		if err == nil || ctx.Err() != nil {
 			continue
 		}
-		explained, answers := d.diagnose(ctx, ready)
+		explained, answers := d.diagnose(ctx, ready, d.isLocked(err))
 		// A call's own delivery does not split at a lock: if all its runs are locked, the parts would fill the pool.
 		waits := errors.Is(err, errFenced) || (d.isLocked(err) && (!d.shared || len(runs) == 1))
 		switch {
@@ -196,7 +196,7 @@ func (d *delivery) writeRuns(ctx context.Context, runs []*run) error {
 			return nil
 		}
 	}
-	if err := d.write(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, tickets) }, callback); err != nil {
+	if err := d.write(ctx, stopsWriters(tickets), func(tx *transaction) error { return d.insert(ctx, tx, tickets) }, callback); err != nil {
 		return err
 	}
 	for _, r := range runs {
@@ -210,7 +210,7 @@ func (d *delivery) writeRuns(ctx context.Context, runs []*run) error {
 // diagnose queries the table to find out why a transaction failed, because SQL drivers have no common error for a
 // conflict. A message that is stored already gets its receipt. A run gives up its range if any of the numbers is taken,
 // or if they would break its order. diagnose reports whether it found such a case, and whether the database answers.
-func (d *delivery) diagnose(ctx context.Context, runs []*run) (explained, answers bool) {
+func (d *delivery) diagnose(ctx context.Context, runs []*run, locked bool) (explained, answers bool) {
 	ends := make([]span, len(runs))
 	var messages []addressed
 	for i, r := range runs {
@@ -240,7 +240,9 @@ func (d *delivery) diagnose(ctx context.Context, runs []*run) (explained, answer
 			r.since = time.Now()
 		}
 		r.neighbors = neighbors[i]
-		if r.isStored() || r.taken() || r.overtakes() {
+		// The run may repeat the messages of a hung transaction just below it. Later writers could neither pass nor void both.
+		inTheWay := locked && r.prolongsGap() && time.Since(r.since) > d.cfg.Grace/2
+		if r.isStored() || r.taken() || r.overtakes() || inTheWay {
 			r.giveUpRange()
 			explained = true
 		}

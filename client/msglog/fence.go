@@ -67,6 +67,11 @@ func (t ticket) taken() bool    { return t.below >= t.seq || t.inHistory }
 func (t ticket) afterGap() bool { return t.seq-t.below > fenceWidth }
 func (t ticket) mustWait() bool { return t.afterGap() && !t.voidGap }
 
+// prolongsGap reports whether the range is what makes a few absent numbers below it into a long gap for the next writer.
+func (t ticket) prolongsGap() bool {
+	return t.below < t.seq-1 && !t.afterGap() && t.last-t.below >= fenceWidth
+}
+
 // end is the argument of neighborsOf for a range whose rows are not inserted.
 func (t ticket) end() span { return span{position{t.conversation, t.last}, t.last} }
 
@@ -78,12 +83,11 @@ var errFenced = errors.New("a number is taken, or too many lower numbers are sti
 //
 // Several tickets may be of one conversation. The check of each then sees the rows of the lower ones, which
 // is safe only because they commit together. After any error, the caller must roll the transaction back.
-func (l *Log) insert(ctx context.Context, tx *sql.Tx, tickets []ticket) error {
-	ranges := joined(tickets)
-	long := slices.ContainsFunc(ranges, func(t ticket) bool { return t.last-t.seq >= fenceWidth/2 })
-	if err := l.insertRows(ctx, tx, tickets, long); err != nil {
+func (l *Log) insert(ctx context.Context, tx *transaction, tickets []ticket) error {
+	if err := l.insertRows(ctx, tx, tickets); err != nil {
 		return err
 	}
+	ranges := joined(tickets)
 	if err := l.awaitLowerRows(ctx, tx, ranges); err != nil {
 		return err
 	}
@@ -136,7 +140,7 @@ const (
 )
 
 // awaitLowerRows fills in the neighbors of ranges whose rows are inserted. It returns errFenced unless the rules allow them all.
-func (l *Log) awaitLowerRows(ctx context.Context, tx *sql.Tx, ranges []ticket) error {
+func (l *Log) awaitLowerRows(ctx context.Context, tx *transaction, ranges []ticket) error {
 	waiting := make([]*ticket, len(ranges))
 	for i := range ranges {
 		waiting[i] = &ranges[i]
@@ -240,11 +244,11 @@ func following(conversation string, last, n int64) (spans []span) {
 }
 
 // insertVoids inserts one placeholder row per span, and returns how many were new. The suffix ends each statement.
-func (l *Log) insertVoids(ctx context.Context, tx *sql.Tx, spans []span, suffix string) (inserted int64, err error) {
+func (l *Log) insertVoids(ctx context.Context, tx *transaction, spans []span, suffix string) (inserted int64, err error) {
 	for chunk := range slices.Chunk(spans, listMax) {
 		from, args := l.spanTable(chunk)
 		// Without a WHERE clause, SQLite would read the suffix as the condition of a join.
-		query := "INSERT INTO $T (conversation, seq, last_seq, created_ms) SELECT column2, column3, column4, ? FROM " + from + " WHERE TRUE " + suffix
+		query := "INSERT INTO $T (conversation, seq, last_seq, created_ms) SELECT column2, column3, column4, ? FROM " + from + l.insertCondition(tx) + suffix
 		args = append([]any{time.Now().UnixMilli()}, args...)
 		result, err := tx.ExecContext(ctx, l.sql(query), args...)
 		if err != nil {

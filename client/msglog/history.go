@@ -79,11 +79,13 @@ func (l *Log) lastPage(ctx context.Context, conversation string, through int64, 
 // fixed now, so that a busy conversation cannot keep the call going.
 func (l *Log) pageBounds(ctx context.Context, conversation string, through int64, limit int) (start, end int64, err error) {
 	var floor int64
-	err = l.db.QueryRowContext(ctx, l.sql(`SELECT
-		COALESCE((SELECT seq - 1 FROM $T WHERE conversation = ? AND seq <= ? AND `+isMessage+` AND `+l.isVisible()+` ORDER BY seq DESC LIMIT 1 OFFSET ?), 0),
+	query := `SELECT
+		COALESCE((SELECT seq - 1 FROM $T WHERE conversation = ? AND seq <= ? AND ` + isMessage + ` AND ` + l.isVisible() + ` ORDER BY seq DESC LIMIT 1 OFFSET ?), 0),
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? ORDER BY seq DESC LIMIT 1), 0),
-		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND `+purgeMarker+`), 0)`),
-		conversation, through, limit-1, conversation, conversation).Scan(&start, &end, &floor)
+		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND ` + purgeMarker + `), 0)`
+	err = l.query(ctx, l.db, query, []any{conversation, through, limit - 1, conversation, conversation}, func(rows *sql.Rows) error {
+		return rows.Scan(&start, &end, &floor)
+	})
 	return start, min(max(end, floor), through), err
 }
 

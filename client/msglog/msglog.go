@@ -20,6 +20,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
@@ -76,7 +77,7 @@ var dialects = map[Dialect]*dialect{
 		quote: "`", asText: "CONCAT(%s)",
 		probeInsert: insertNothing + "FROM DUAL WHERE FALSE ON DUPLICATE KEY UPDATE seq = seq",
 		rights:      "the rights to INSERT and UPDATE",
-		// The Log cannot make this server end a hung transaction, so the next writer must be able to pass its rows.
+		// A proxy in front of this server may ignore the idle limit, so the next writer must be able to pass a hung transaction's rows.
 		sharedRangeMax: fenceWidth - 1,
 		isolation:      sql.LevelReadCommitted,
 		// MySQL's minimum is one second. MariaDB executes the comment, and does not wait at all.
@@ -203,9 +204,25 @@ func (l *Log) sql(query string) string {
 	return strings.Join(parts, "$")
 }
 
-// query runs a query and calls scan for each row.
+// query runs a query and calls scan for each row, but never after it has returned.
 func (l *Log) query(ctx context.Context, q querier, query string, args []any, scan func(*sql.Rows) error) error {
-	return queryRows(ctx, q, l.sql(query), args, scan)
+	if _, ok := q.(*transaction); ok { // Log.write abandons a transaction as a whole.
+		return queryRows(ctx, q, l.sql(query), args, scan)
+	}
+	var scanning sync.Mutex
+	err := l.abandonable(ctx, func() error {
+		return queryRows(ctx, q, l.sql(query), args, func(rows *sql.Rows) error {
+			scanning.Lock()
+			defer scanning.Unlock()
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			return scan(rows)
+		})
+	})
+	scanning.Lock() // This waits for the scan under way.
+	defer scanning.Unlock()
+	return err
 }
 
 func queryRows(ctx context.Context, q querier, query string, args []any, scan func(*sql.Rows) error) error {

@@ -2,7 +2,6 @@ package msglog
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 )
 
@@ -30,7 +29,7 @@ func (l *Log) purge(ctx context.Context, conversation string, through int64) (er
 	if err != nil || floor == 0 {
 		return err
 	}
-	statements := func(tx *sql.Tx) error {
+	statements := func(tx *transaction) error {
 		if _, err := l.insertVoids(ctx, tx, []span{{position{conversation, 0}, 0}}, l.dialect.ignoreConflicts); err != nil {
 			return err
 		}
@@ -40,5 +39,5 @@ func (l *Log) purge(ctx context.Context, conversation string, through int64) (er
 		_, err := tx.ExecContext(ctx, l.sql("DELETE FROM $T WHERE conversation = ? AND seq > 0 AND seq <= ?"), conversation, floor)
 		return err
 	}
-	return l.retry(ctx, func() error { return l.write(ctx, statements, nil) })
+	return l.retry(ctx, func() error { return l.write(ctx, true, statements, nil) })
 }

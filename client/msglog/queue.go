@@ -1,9 +1,7 @@
 package msglog
 
 import (
-	"bytes"
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -46,12 +44,6 @@ func isSmall(messages []addressed) bool {
 
 // add queues a call's runs.
 func (q *queue) add(runs []*run) {
-	// A cancelled call returns while its delivery goes on, and its caller may then reuse the messages.
-	for _, r := range runs {
-		for i, m := range r.messages {
-			r.messages[i].Entry = &Entry{ID: m.ID, Body: bytes.Clone(m.Body), Columns: maps.Clone(m.Columns)}
-		}
-	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = append(q.waiting, runs...)

@@ -27,8 +27,8 @@ func (l *Log) values(e *Entry) []any {
 	return append([]any{e.ID, e.Body}, l.ownValues(e)...)
 }
 
-// insertRows is the statement of insert that adds the tickets' rows. long tells whether they have a long range.
-func (l *Log) insertRows(ctx context.Context, tx *sql.Tx, tickets []ticket, long bool) error {
+// insertRows is the statement of insert that adds the tickets' rows.
+func (l *Log) insertRows(ctx context.Context, tx *transaction, tickets []ticket) error {
 	var rows []newRow
 	for _, t := range tickets {
 		for offset := range t.last - t.seq + 1 {
@@ -41,12 +41,8 @@ func (l *Log) insertRows(ctx context.Context, tx *sql.Tx, tickets []ticket, long
 	}
 	for chunk := range slices.Chunk(rows, listMax) {
 		query, args := l.insertion(chunk)
-		if long && l.cfg.Dialect == PostgreSQL {
-			// While the rows of a long range are locked, no writer can pass them. If this connection hangs, the server must
-			// therefore end the transaction. The setting is a part of this statement, so that it spares a slow upload.
-			idle := min(max(l.cfg.Grace, time.Second), time.Hour)
-			query += " WHERE (SELECT set_config('idle_in_transaction_session_timeout', ?, TRUE)) IS NOT NULL"
-			args = append(args, strconv.FormatInt(idle.Milliseconds(), 10))
+		if tx.idleMax > 0 && l.cfg.Dialect == PostgreSQL {
+			query += l.insertCondition(tx)
 		}
 		if _, err := tx.ExecContext(ctx, l.sql(query), args...); err != nil {
 			return err

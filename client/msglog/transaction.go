@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/backoff"
@@ -25,56 +24,72 @@ var retryBackoff = backoff.Policy{First: pauseMin, Longest: pauseMax}
 // cleanupTimeout limits the work that continues after the caller's context has ended.
 const cleanupTimeout = 2 * time.Second
 
+// errCallbackPanicked ends the transaction of a callback that has not returned.
+var errCallbackPanicked = errors.New("the callback has panicked")
+
 // write runs the Log's statements and then the application's callback, which may be nil, in one
-// transaction. The statements wait only briefly for locks; see isLocked. The callback runs with the
-// connection's own setting.
+// transaction. The statements wait only briefly for locks; see isLocked. The callback runs in the caller's
+// goroutine, and with the connection's own settings.
 //
-// If ctx ends during the commit, write returns and the commit goes on; see connection.go.
-func (l *Log) write(ctx context.Context, statements, callback func(*sql.Tx) error) error {
+// If expires is set, the server ends the transaction once its connection hangs; see idle.go. That never
+// applies to a callback, which may take any time.
+//
+// write returns when ctx ends. A commit that has begun then goes on; see connection.go.
+func (l *Log) write(ctx context.Context, expires bool, statements func(*transaction) error, callback func(*sql.Tx) error) error {
 	t, err := l.begin(ctx)
 	if err != nil {
 		return err
 	}
-	// The transaction ends once, by the first of these two.
-	var ending sync.Once
-	outcome := make(chan error, 1)
-	rollBack := func() { ending.Do(func() { go func() { t.rollBack(); outcome <- nil }() }) }
-	commit := func() { ending.Do(func() { go func() { outcome <- t.commit() }() }) }
-	defer rollBack() // The callback may panic.
-
-	// A cancellation must not return the connection to the pool while its lock wait is shortened.
-	// The transaction therefore follows ctx only after that period.
-	err = l.withShortLockWait(ctx, t.Tx, statements, callback != nil)
-	if err == nil && callback != nil {
-		t.unwatch()
-		if l.cfg.Dialect != SQLite {
-			t.leave() // A slow callback keeps no other conversation waiting.
-		}
-		stop := context.AfterFunc(ctx, rollBack) // The context ends the transaction even if the callback hangs.
-		if err = callback(t.Tx); stop() {
+	if expires && callback == nil {
+		t.idleMax = min(l.hungAfter(), time.Hour)
+	}
+	inserted, called, outcome := make(chan struct{}), make(chan error, 2), make(chan error, 1)
+	go func() {
+		// A cancellation must not return the connection to the pool while its lock wait is shortened.
+		// The transaction therefore follows ctx only after that period.
+		err := l.withShortLockWait(ctx, t, statements, callback != nil)
+		if err == nil && callback != nil {
+			t.unwatch()
+			if l.cfg.Dialect != SQLite {
+				t.leave() // A slow callback keeps no other conversation waiting.
+			}
+			close(inserted)
+			select {
+			case err = <-called:
+			case <-ctx.Done(): // The transaction ends even if the callback hangs.
+			}
 			t.unwatch = l.watch(t.leave)
 		}
-	}
-	if err = cmp.Or(err, ctx.Err()); err == nil {
-		commit()
-	} else {
-		rollBack()
-	}
-	select {
-	case failure := <-outcome:
-		return cmp.Or(err, failure)
-	case <-ctx.Done():
-		return cmp.Or(err, ctx.Err())
+		outcome <- t.end(cmp.Or(err, ctx.Err()))
+	}()
+	defer func() { called <- errCallbackPanicked }() // It is received only if the callback has sent nothing.
+	for due := inserted; ; due = nil {
+		select {
+		case <-due:
+			err = callback(t.Tx)
+			called <- err
+		case failure := <-outcome:
+			return cmp.Or(err, failure)
+		case <-ctx.Done():
+			return cmp.Or(err, ctx.Err())
+		}
 	}
 }
 
 // withShortLockWait runs statements with a short lock timeout. The server must enforce it: MySQL
 // keeps waiting for a lock after the client has disconnected.
-func (l *Log) withShortLockWait(ctx context.Context, tx *sql.Tx, statements func(*sql.Tx) error, callbackFollows bool) (err error) {
+func (l *Log) withShortLockWait(ctx context.Context, t *transaction, statements func(*transaction) error, callbackFollows bool) (err error) {
 	wait := l.dialect.lockWait
-	if callbackFollows || !wait.endsWithTransaction {
+	shorten := fmt.Sprintf(wait.set, wait.short)
+	switch {
+	case t.idleMax > 0 && l.cfg.Dialect == MySQL:
+		if err := t.QueryRowContext(ctx, mysqlSettings).Scan(&t.restore); err != nil {
+			return err
+		}
+		shorten += t.mysqlIdleLimit()
+	case callbackFollows || !wait.endsWithTransaction:
 		var previous string
-		if err := tx.QueryRowContext(ctx, wait.get).Scan(&previous); err != nil {
+		if err := t.QueryRowContext(ctx, wait.get).Scan(&previous); err != nil {
 			return err
 		}
 		defer func() {
@@ -83,19 +98,19 @@ func (l *Log) withShortLockWait(ctx context.Context, tx *sql.Tx, statements func
 			}
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), restoreTimeout)
 			defer cancel()
-			_, restoreErr := tx.ExecContext(ctx, fmt.Sprintf(wait.set, previous))
+			_, restoreErr := t.ExecContext(ctx, fmt.Sprintf(wait.set, previous))
 			if err == nil {
 				err = restoreErr
 			}
 		}()
 	}
-	if _, err := tx.ExecContext(ctx, fmt.Sprintf(wait.set, wait.short)); err != nil {
+	if _, err := t.ExecContext(ctx, shorten); err != nil {
 		return err
 	}
-	return statements(tx)
+	return statements(t)
 }
 
-// restoreTimeout limits the wait for a server that stops answering while the lock wait is restored.
+// restoreTimeout limits the wait for a server that stops answering while its settings are restored.
 // The driver then closes the connection.
 const restoreTimeout = 10 * time.Second
 

@@ -2,10 +2,10 @@ package msglog
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // All readers void absent numbers with Log.void. They differ in what they do if a writer has locked one:
@@ -34,7 +34,7 @@ func (l *Log) void(ctx context.Context, absent []span) error {
 			numbers = append(numbers, following(run.conversation, run.seq-1, int64(run.rows()))...)
 		}
 	}
-	return l.writeVoids(ctx, func(tx *sql.Tx) error {
+	return l.writeVoids(ctx, func(tx *transaction) error {
 		if err := l.failIfLocked(ctx, tx, inFirstConversation); err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func (hiddenRows) Unwrap() error { return ErrHiddenRow }
 
 // checkCovered reads numbers back after their voids have met conflicts. If a conflicting row is hidden, the reader would
 // repeat its voids for ever. Its other voids must be rolled back, because it may be looking as the wrong tenant.
-func (l *Log) checkCovered(ctx context.Context, tx *sql.Tx, numbers []span) error {
+func (l *Log) checkCovered(ctx context.Context, tx *transaction, numbers []span) error {
 	positions := make([]position, len(numbers))
 	for i, n := range numbers {
 		positions[i] = n.position
@@ -92,7 +92,7 @@ func (l *Log) checkCovered(ctx context.Context, tx *sql.Tx, numbers []span) erro
 // taken, or that follow a long gap which this writer may not void yet. A placeholder inside a long gap would let a slow
 // writer store the next number.
 func (l *Log) voidUnused(ctx context.Context, unused []ticket) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(cleanupTimeout, l.hungAfter())) // The appends wait for it.
 	defer cancel()
 	slices.SortFunc(unused, func(a, b ticket) int { return a.compare(b.position) })
 	unused = joined(unused)
@@ -120,7 +120,7 @@ func (l *Log) voidUnused(ctx context.Context, unused []ticket) {
 			return nil
 		}
 		waits = false
-		return l.writeVoids(ctx, func(tx *sql.Tx) error { return l.insert(ctx, tx, free) })
+		return l.writeVoids(ctx, func(tx *transaction) error { return l.insert(ctx, tx, free) })
 	})
 }
 
@@ -155,18 +155,19 @@ func (l *Log) voidWhenUnlocked(ctx context.Context, absent []span) error {
 
 // writeVoids runs one void attempt. A hung fan-out can block a reader in each of its conversations,
 // so all attempts together get only a part of the pool.
-func (l *Log) writeVoids(ctx context.Context, statements func(*sql.Tx) error) error {
+func (l *Log) writeVoids(ctx context.Context, statements func(*transaction) error) error {
 	_, leave, err := enter(ctx, semaphoreKey{db: l.db, kind: allVoidsSemaphore}, l.voidsMax())
 	if err != nil {
 		return err
 	}
 	defer leave()
-	return l.write(ctx, statements, nil)
+	defer time.AfterFunc(l.silentAfter(), leave).Stop()
+	return l.write(ctx, true, statements, nil)
 }
 
 // failIfLocked spares MySQL 8 its shortest lock wait of a second, during which the void attempts of
 // other conversations would queue. Older versions and MariaDB ignore the comment.
-func (l *Log) failIfLocked(ctx context.Context, tx *sql.Tx, absent span) error {
+func (l *Log) failIfLocked(ctx context.Context, tx *transaction, absent span) error {
 	if l.cfg.Dialect != MySQL {
 		return nil
 	}

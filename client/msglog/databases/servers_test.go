@@ -42,7 +42,8 @@ func startPostgreSQL(t testing.TB) database {
 }
 
 func startMariaDB(t testing.TB) database {
-	return database{Dialect: msglog.MySQL, Driver: "mysql", Source: servers.MariaDB(t, "mysql")}
+	// The manual advises this setting, which takes precedence over wait_timeout.
+	return database{Dialect: msglog.MySQL, Driver: "mysql", Source: servers.MariaDB(t, "mysql", "--idle-write-transaction-timeout=3600")}
 }
 
 func startMySQL(t testing.TB) database {

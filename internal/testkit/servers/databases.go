@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"syscall"
 	"testing"
@@ -67,19 +68,24 @@ func PgBouncer(t testing.TB, driver, serverPort string) (port string) {
 	return port
 }
 
-// MariaDB starts a server, and returns the data source name of an empty database.
-func MariaDB(t testing.TB, driver string) string {
+// MariaDB starts a server with further options, and returns the data source name of an empty database.
+func MariaDB(t testing.TB, driver string, options ...string) string {
 	s := newServer(t, "mariadbd", "/usr/sbin")
-	source := "unix(" + s.dir + "/socket)/"
+	source := "root@unix(" + s.dir + "/socket)/"
 	// A server that starts deletes the temporary tables in its tmpdir, which can crash another server that uses them.
-	s.serve(syscall.SIGKILL, "mariadbd", "--no-defaults", "--datadir="+s.dir, "--tmpdir="+s.dir, "--socket="+s.dir+"/socket",
-		"--skip-networking", "--skip-grant-tables", "--innodb-log-file-size=8M")
+	args := []string{"--no-defaults", "--datadir=" + s.dir + "/data", "--tmpdir=" + s.dir, "--innodb-log-file-size=8M"}
+	install := exec.Command("mariadb-install-db", append(args, "--auth-root-authentication-method=normal", "--skip-test-db")...)
+	install.Dir, install.SysProcAttr = s.dir, childAttr(s.uid)
+	if out, err := install.CombinedOutput(); err != nil {
+		t.Fatalf("mariadb-install-db: %v\n%s", err, out)
+	}
+	s.serve(syscall.SIGKILL, "mariadbd", slices.Concat(args, []string{"--socket=" + s.dir + "/socket", "--skip-networking"}, options)...)
 	s.await(driver, source, "CREATE DATABASE IF NOT EXISTS test")
 	return source + "test"
 }
 
 // MySQL is like MariaDB for MySQL itself, whose directory of binaries is in SEQ_MYSQL_BIN.
-func MySQL(t testing.TB, driver string) string {
+func MySQL(t testing.TB, driver string, options ...string) string {
 	bin := os.Getenv("SEQ_MYSQL_BIN")
 	if bin == "" {
 		t.Skip("SEQ_MYSQL_BIN is not set")
@@ -90,7 +96,8 @@ func MySQL(t testing.TB, driver string) string {
 	if out, err := s.command("mysqld", append(args, "--initialize-insecure")...).CombinedOutput(); err != nil {
 		t.Fatalf("mysqld: %v\n%s", err, out)
 	}
-	s.serve(syscall.SIGKILL, "mysqld", append(args, "--socket="+s.dir+"/socket", "--skip-networking", "--mysqlx=0", "--performance-schema=0", "--skip-log-bin")...)
+	args = append(args, "--socket="+s.dir+"/socket", "--skip-networking", "--mysqlx=0", "--performance-schema=0", "--skip-log-bin")
+	s.serve(syscall.SIGKILL, "mysqld", append(args, options...)...)
 	source := "root@unix(" + s.dir + "/socket)/"
 	s.await(driver, source, "CREATE DATABASE IF NOT EXISTS test")
 	return source + "test"

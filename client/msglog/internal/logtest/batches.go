@@ -18,7 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
-// This file has the harness of the tests in sharing.go and isolation.go.
+// This file has the harness of the tests in sharing.go, isolation.go and silence.go.
 
 // batches forces appends into shared transactions, and counts those. Its conversations belong to one test.
 type batches struct {
@@ -48,7 +48,7 @@ func (d Database) startBatches(t *testing.T) *batches {
 	b.db = sql.OpenDB(b.counted)
 	t.Cleanup(func() { b.db.Close() })
 	t.Cleanup(func() {
-		testenv.Eventually(t, Timeout, "the log's goroutines have ended", func() bool { return b.goroutines("/msglog.") == 0 })
+		b.awaitIdle()
 		if n := b.counted.cancelledCommits.Load(); n > 0 {
 			t.Errorf("%d commits were cancelled", n)
 		}
@@ -73,6 +73,11 @@ func (b *batches) goroutines(function string) (n int) {
 		}
 	}
 	return n
+}
+
+func (b *batches) awaitIdle() {
+	b.Helper()
+	testenv.Eventually(b, Timeout, "the log's goroutines have ended", func() bool { return b.goroutines("/msglog.") == 0 })
 }
 
 // members counts the calls that wait for shared deliveries.

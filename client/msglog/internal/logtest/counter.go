@@ -27,6 +27,8 @@ type counter struct {
 	sharedInserts atomic.Int64
 	// These gates come before a transaction, the insert of messages, and a commit.
 	begins, inserts, commits gate
+	// prepare, if it is set, sees each statement first. It may delay or fail it.
+	prepare atomic.Pointer[func(query string) error]
 	// losesReply makes the next commit report an error although it has succeeded.
 	losesReply atomic.Bool
 	// cancelledCommits counts the commits whose context has ended, which a driver would cancel.
@@ -63,6 +65,11 @@ func (c countedConn) Prepare(query string) (driver.Stmt, error) {
 			c.counter.sharedInserts.Add(1)
 		}
 		c.counter.inserts.pass()
+	}
+	if prepare := c.counter.prepare.Load(); prepare != nil {
+		if err := (*prepare)(query); err != nil {
+			return nil, err
+		}
 	}
 	if c.counter.failing.Load() {
 		return nil, errors.New("the database is down")

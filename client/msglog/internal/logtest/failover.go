@@ -96,17 +96,7 @@ func Failover(t *testing.T, driver string) {
 	exec(t, standby, "SELECT pg_promote()")
 	promoted.Store(true)
 	for i, log := range logs {
-		testenv.EventuallySucceeds(t, Timeout, func() error {
-			// lib/pq lets a query on a silent connection outlast its deadline.
-			result := make(chan error, 1)
-			go func() { result <- send(log, fmt.Sprint("after", i)) }()
-			select {
-			case err := <-result:
-				return err
-			case <-time.After(time.Second):
-				return context.DeadlineExceeded
-			}
-		})
+		testenv.EventuallySucceeds(t, Timeout, func() error { return send(log, fmt.Sprint("after", i)) })
 	}
 	for id := range promised.Range {
 		if err := standby.QueryRow("SELECT seq FROM messages WHERE message_id = $1", id).Scan(new(int)); err != nil {

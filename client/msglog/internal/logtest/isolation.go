@@ -395,28 +395,6 @@ func (b *batches) slowCommit() {
 	b.tookTransactions(before)
 }
 
-// A commit falls silent with more rows of one conversation than a writer may pass.
-func (b *batches) silentCommit() {
-	if b.d.Dialect != msglog.PostgreSQL {
-		return // Only there can the Log make the server end the transaction.
-	}
-	b.grace = time.Second
-	log := b.log(newNumbers(b.T))
-	release := b.hold(&b.counted.commits, 1)
-	done := make(chan error)
-	go func() {
-		_, err := log.AppendBatch(b.ctx, b.entries("busy", "m", 40))
-		done <- err
-	}()
-	b.awaitHeld(&b.counted.commits, 1)
-	b.returns(b.startWith(log, "busy", "later", nil), msglog.Receipt{Seq: 41})
-	release()
-	must(b, <-done)
-	if page, err := log.Read(b.ctx, b.room("busy"), 0, 100); err != nil || len(page.Messages) != 41 {
-		b.Errorf("got %d messages, %v", len(page.Messages), err)
-	}
-}
-
 // While a conversation's delivery waits, its later calls stay in the queue.
 func (b *batches) blockedRoom() {
 	if b.d.Dialect == msglog.SQLite {

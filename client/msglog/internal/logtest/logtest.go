@@ -67,6 +67,7 @@ func Run(t *testing.T, d Database) {
 	t.Run("a gateway keeps up with a busy room", d.busyGateway)
 	t.Run("a gateway gives the backlog while seqsvr is down", d.backlogWithoutSeqsvr)
 	t.Run("a first burst makes one check", d.firstBurst)
+	t.Run("silent connections", d.runSilences)
 	d.runCases(t, db)
 
 	d.Share = true

@@ -39,7 +39,6 @@ func (d Database) runBatches(t *testing.T) {
 		"rows are inserted in one order":             (*batches).lockOrder,
 		"a slow commit starts no other transaction":  (*batches).slowCommit,
 		"a hung beginning costs one more connection": (*batches).oneRival,
-		"a silent commit stops no room":              (*batches).silentCommit,
 		"a blocked room takes no more numbers":       (*batches).blockedRoom,
 		"no part of a refused conversation is kept":  (*batches).refusedConversation,
 		"a void below the floor admits no number":    (*batches).voidBelowTheFloor,

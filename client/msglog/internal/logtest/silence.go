@@ -1,0 +1,367 @@
+package logtest
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/internal/notify"
+)
+
+// These tests let one connection fall silent. Like lib/pq, it does not answer when its context ends.
+
+// beyondIdleLimit exceeds the idle time after which the server ends a transaction, if the grace period is a second.
+const beyondIdleLimit = 2 * time.Second
+
+func (d Database) runSilences(t *testing.T) {
+	if d.Dialect == msglog.SQLite {
+		return // It has no server.
+	}
+	for name, test := range map[string]func(*batches){
+		"a silent batch stops no room":           (*batches).silentBatch,
+		"a silent fence stops no room":           (*batches).silentFence,
+		"a silent void stops no writer":          (*batches).silentVoid,
+		"a silent void stops no other void":      (*batches).silentVoidBesideAnother,
+		"an append outlasts its silent void":     (*batches).silentOwnVoid,
+		"a larger retry stops no room":           (*batches).largerRetry,
+		"a small batch keeps its numbers":        (*batches).slowSmallBatch,
+		"a callback after a gap may be slow":     (*batches).slowCallbackAfterGap,
+		"the connection keeps its idle limit":    (*batches).idleLimitIsRestored,
+		"a call returns from any statement":      (*batches).callsReturn,
+		"an abandoned query gets a replacement":  (*batches).abandonedQuery,
+		"an abandoned append has its own memory": (*batches).abandonedEntries,
+		"a silent check stops no other call":     (*batches).silentCheck,
+		"a slow check runs alone":                (*batches).slowCheck,
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := d.startBatches(t)
+			b.grace = time.Second
+			test(b)
+		})
+	}
+}
+
+// inBackground starts a call, and returns a function that waits for its error.
+func inBackground(call func() error) (result func() error) {
+	done := make(chan error, 1)
+	go func() { done <- call() }()
+	return func() error { return <-done }
+}
+
+func (b *batches) startBatch(log *msglog.Log, room any, n int) (result func() error) {
+	return inBackground(func() error {
+		_, err := log.AppendBatch(b.ctx, b.entries(room, "m", n))
+		return err
+	})
+}
+
+func (b *batches) hasMessages(room any, n int) {
+	b.Helper()
+	if page, err := b.log(nil).Read(b.ctx, b.room(room), 0, msglog.MaxLimit); err != nil || len(page.Messages) != n {
+		b.Errorf("got %d messages, %v; want %d", len(page.Messages), err, n)
+	}
+}
+
+// silence holds the next statement that contains a text.
+func (b *batches) silence(text string) (g *gate, release func()) {
+	g = new(gate)
+	release = b.hold(g, 1)
+	b.counted.prepare.Store(new(func(query string) error {
+		if strings.Contains(query, text) {
+			g.pass()
+		}
+		return nil
+	}))
+	return g, release
+}
+
+// The commit has more rows of one conversation than a writer may pass.
+func (b *batches) silentBatch() {
+	log := b.log(newNumbers(b.T))
+	release := b.hold(&b.counted.commits, 1)
+	hung := b.startBatch(log, "busy", 40)
+	b.awaitHeld(&b.counted.commits, 1)
+	b.returns(b.startWith(log, "busy", "later", nil), msglog.Receipt{Seq: 41})
+	release()
+	must(b, hung())
+	b.hasMessages("busy", 41)
+}
+
+func (b *batches) silentFence() {
+	b.script("lost", client.Result{First: 1000, Discontinuity: &client.Hole{}})
+	release := b.hold(&b.counted.commits, 1)
+	hung := b.start("lost", "a")
+	b.awaitHeld(&b.counted.commits, 1)
+	b.returns(b.start("lost", "b", 1001, 1002), msglog.Receipt{Seq: 1001})
+	release()
+	b.returns(hung, msglog.Receipt{Seq: 1002})
+}
+
+// hangVoid starts a reader that voids number 1, and hangs at its commit.
+func (b *batches) hangVoid(room any) (finish func()) {
+	log := b.shared()
+	release := b.hold(&b.counted.commits, 1)
+	read := inBackground(func() error {
+		_, err := log.Follow(b.ctx, b.room(room), 0, 1, 1)
+		return err
+	})
+	b.awaitHeld(&b.counted.commits, 1)
+	return func() {
+		release()
+		must(b, read())
+	}
+}
+
+func (b *batches) silentVoid() {
+	finish := b.hangVoid("slow")
+	b.stored(b.start("slow", "a", 1))
+	finish()
+}
+
+func (b *batches) silentVoidBesideAnother() {
+	b.db.SetMaxOpenConns(4) // The voids get one connection.
+	finish := b.hangVoid("first")
+	if page, err := b.shared().Follow(b.ctx, b.room("second"), 0, 1, 1); err != nil || page.Cursor != 1 {
+		b.Errorf("got %+v, %v", page, err)
+	}
+	finish()
+}
+
+func (b *batches) silentOwnVoid() {
+	b.stored(b.start("old", "a", 1))
+	release := b.hold(&b.counted.commits, 1)
+	duplicate := b.start("old", "a", 2)
+	b.awaitHeld(&b.counted.commits, 1)
+	b.returns(duplicate, msglog.Receipt{Seq: 1, Duplicate: true})
+	release()
+}
+
+// A consumer repeats a small batch that hangs, with the messages that have arrived since.
+func (b *batches) largerRetry() {
+	numbers := newNumbers(b.T)
+	log := b.log(numbers)
+	release := b.hold(&b.counted.commits, 1)
+	hung := b.startBatch(log, "busy", 10)
+	b.awaitHeld(&b.counted.commits, 1)
+	attempt, resume := b.silence("INSERT")
+	retry := b.startBatch(log, "busy", 100)
+	b.awaitHeld(attempt, 1)
+	resume()
+	later := b.startWith(log, "busy", "later", nil)
+	<-later.done
+	must(b, later.err)
+	release()
+	must(b, errors.Join(hung(), retry()))
+	var want, got []string
+	for _, e := range b.entries("busy", "m", 100) {
+		want = append(want, e.ID)
+	}
+	page, err := log.Read(b.ctx, b.room("busy"), 0, msglog.MaxLimit)
+	for _, m := range page.Messages {
+		if m.ID != later.id {
+			got = append(got, m.ID)
+		}
+	}
+	if err != nil || len(page.Messages) != 101 || fmt.Sprint(got) != fmt.Sprint(want) {
+		b.Errorf("got %s, %v", labels(page), err)
+	}
+}
+
+func (b *batches) slowSmallBatch() {
+	log := b.log(newNumbers(b.T))
+	release := b.hold(&b.counted.commits, 1)
+	slow := b.startBatch(log, "busy", 15)
+	b.awaitHeld(&b.counted.commits, 1)
+	b.returns(b.startWith(log, "busy", "later", nil), msglog.Receipt{Seq: 16})
+	var page msglog.Page
+	read := inBackground(func() (err error) {
+		page, err = log.Read(b.ctx, b.room("busy"), 0, 100)
+		return err
+	})
+	notify.Pause(b.ctx, beyondIdleLimit)
+	release()
+	must(b, errors.Join(slow(), read()))
+	if len(page.Messages) != 16 || page.Cursor != 16 {
+		b.Errorf("the reader got %s", labels(page))
+	}
+}
+
+func (b *batches) slowCallbackAfterGap() {
+	b.script("lost", client.Result{First: 1000, Discontinuity: &client.Hole{}})
+	_, err := b.shared().AppendWith(b.ctx, b.room("lost"), "a", nil, func(tx *sql.Tx, _ int64) error {
+		notify.Pause(b.ctx, beyondIdleLimit)
+		_, err := tx.Exec("SELECT 2")
+		return err
+	})
+	must(b, err)
+}
+
+func (b *batches) idleLimitIsRestored() {
+	set, get := "SET idle_in_transaction_session_timeout = 7007", "SHOW idle_in_transaction_session_timeout"
+	if b.d.Dialect == msglog.MySQL {
+		set = "SET innodb_lock_wait_timeout = 7007, wait_timeout = 7008 /*M! , idle_write_transaction_timeout = 7009 */"
+		get = "SELECT CONCAT_WS(' ', @@innodb_lock_wait_timeout, @@wait_timeout /*M! , @@idle_write_transaction_timeout */)"
+	}
+	settings := func() (text string) {
+		must(b, b.db.QueryRow(get).Scan(&text))
+		return text
+	}
+	b.grace = time.Minute // No stall of the machine then ends the connection.
+	b.db.SetMaxOpenConns(1)
+	defaults := settings()
+	exec(b, b.db, set)
+	log, own := b.log(newNumbers(b.T)), settings()
+	for range 2 { // The second batch rolls back, and voids its numbers.
+		must(b, b.startBatch(log, "busy", 40)())
+		if got := settings(); got != own {
+			b.Errorf("the connection has %q, want %q", got, own)
+		}
+	}
+	if b.d.Dialect != msglog.MySQL {
+		return
+	}
+	b.counted.prepare.Store(new(func(query string) error {
+		if strings.HasPrefix(query, "SET") && strings.Contains(query, "7008") {
+			return errors.New("the setting is refused")
+		}
+		return nil
+	}))
+	must(b, b.startBatch(log, "other", 40)())
+	if got := settings(); got != defaults {
+		b.Errorf("a connection that was not restored has stayed in the pool, with %q", got)
+	}
+}
+
+// Each call is made once for each of its statements, which then falls silent.
+func (b *batches) callsReturn() {
+	numbers := newNumbers(b.T)
+	b.grace = time.Minute // The calls must return because they are cancelled.
+	for name, call := range map[string]func(context.Context, *msglog.Log, string) error{
+		"a duplicate": func(ctx context.Context, log *msglog.Log, room string) error {
+			_, err := log.AppendBatch(ctx, []msglog.Entry{{Conversation: room, ID: "a"}, {Conversation: room, ID: "b"}, {Conversation: room, ID: "b"}})
+			return err
+		},
+		"a callback": func(ctx context.Context, log *msglog.Log, room string) error {
+			_, err := log.AppendWith(ctx, room, "b", nil, func(*sql.Tx, int64) error { return nil })
+			return err
+		},
+		"a first call": func(ctx context.Context, _ *msglog.Log, room string) error {
+			_, err := b.d.newLog(b, b.db, nil, b.grace).Tail(ctx, room, 1)
+			return err
+		},
+		"a purge": func(ctx context.Context, log *msglog.Log, room string) error { return log.Purge(ctx, room, 1) },
+	} {
+		log := b.log(numbers)
+		for place, reached := int64(1), true; reached; place++ {
+			room := b.room(fmt.Sprint(name, place))
+			b.counted.prepare.Store(nil)
+			_, err := log.Append(b.ctx, room, "a", nil)
+			must(b, err)
+			ctx, cancel := context.WithCancel(b.ctx)
+			silent, release := context.WithTimeout(b.ctx, Timeout/4)
+			target := b.counted.statements.Load() + place
+			b.counted.prepare.Store(new(func(string) error {
+				if b.counted.statements.Load() >= target {
+					cancel()
+					<-silent.Done()
+				}
+				return nil
+			}))
+			err = call(ctx, log, room)
+			reached = ctx.Err() != nil
+			waited := silent.Err() != nil
+			cancel()
+			release()
+			if waited || err != nil && (!reached || !errors.Is(err, context.Canceled)) {
+				b.Fatalf("%s, at statement %d: got %v; it waited for the connection: %v", name, place, err, waited)
+			}
+			b.awaitIdle()
+		}
+	}
+}
+
+// A read has left the pool's only connection busy for good.
+func (b *batches) abandonedQuery() {
+	b.db.SetMaxOpenConns(1)
+	log := b.shared()
+	query, release := b.silence("SELECT")
+	ctx, cancel := context.WithCancel(b.ctx)
+	read := inBackground(func() error {
+		_, err := log.Read(ctx, b.room("any"), 0, 1)
+		return err
+	})
+	b.awaitHeld(query, 1)
+	cancel()
+	if err := read(); !errors.Is(err, context.Canceled) {
+		b.Errorf("the read got %v", err)
+	}
+	b.stored(b.start("other", "a", 1))
+	release()
+	b.awaitIdle()
+	if limit := b.db.Stats().MaxOpenConnections; limit != 1 {
+		b.Errorf("the pool's limit is %d afterwards", limit)
+	}
+}
+
+// A shared delivery goes on after one of its calls has returned, and that caller reuses its entries.
+func (b *batches) abandonedEntries() {
+	b.d.Share, b.grace = true, time.Hour
+	log, body := b.log(newNumbers(b.T)), []byte("first")
+	ctx, cancel := context.WithCancel(b.ctx)
+	release := b.hold(&b.counted.begins, math.MaxInt)
+	var batch, many func() error
+	var other *call
+	b.together(log, 3, func() {
+		batch = inBackground(func() error {
+			_, err := log.AppendBatch(ctx, []msglog.Entry{{Conversation: b.room("batch"), ID: "a", Body: body}})
+			return err
+		})
+		many = inBackground(func() error {
+			_, err := log.AppendMany(ctx, []string{b.room("many")}, "a", body)
+			return err
+		})
+		other = b.startWith(log, "other", "a", nil)
+	})
+	b.awaitHeld(&b.counted.begins, 1)
+	cancel()
+	if batch() == nil || many() == nil {
+		b.Error("a cancelled call has succeeded")
+	}
+	clear(body)
+	release()
+	b.stored(other)
+	b.hasRows(b.room("batch"), "1:a=first")
+	b.hasRows(b.room("many"), "1:a=first")
+}
+
+func (b *batches) silentCheck() {
+	log := b.d.newLog(b, b.db, newNumbers(b.T), b.grace)
+	probe, release := b.silence("WHERE FALSE")
+	first := b.startWith(log, "first", "a", nil)
+	b.awaitHeld(probe, 1)
+	b.stored(b.startWith(log, "second", "a", nil))
+	release()
+	b.stored(first)
+}
+
+// The whole check takes longer than the grace period, but each statement is answered well within it.
+func (b *batches) slowCheck() {
+	log := b.d.newLog(b, b.db, newNumbers(b.T), 2*time.Second)
+	b.counted.prepare.Store(new(func(string) error {
+		if b.counted.checks.Load() == 0 {
+			notify.Pause(b.ctx, 300*time.Millisecond)
+		}
+		return nil
+	}))
+	b.stored(b.startWith(log, "first", "a", nil), b.startWith(log, "second", "a", nil))
+	if n := b.counted.checks.Load(); n != 1 {
+		b.Errorf("the table was checked %d times", n)
+	}
+}
