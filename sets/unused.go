@@ -45,15 +45,15 @@ func (s UnusedStart) After(source UnusedStart) UnusedStart {
 	return s
 }
 
-// MoveUnused is a migration between two named Sets.
-type MoveUnused struct {
+// UnusedMove is a migration between two named Sets.
+type UnusedMove struct {
 	From, To       string
 	Source, Target UnusedStart
 }
 
 // Check explains what the migration does to a space that one of its Sets has recovered from a file of counters,
 // and the other with a margin. It returns "" for any other space.
-func (m MoveUnused) Check(space terms.Space) (problem string, refused bool) {
+func (m UnusedMove) Check(space terms.Space) (problem string, refused bool) {
 	switch source, target := m.Source.In(space.ID), m.Target.In(space.ID); {
 	case source > 0 && slices.Contains(m.Target.Exempt, space.ID):
 		return fmt.Sprintf("set %q cannot take keys of space %s from set %q, whose unused keys start above %d: "+

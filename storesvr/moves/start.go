@@ -46,7 +46,7 @@ func (svc *Service) Start(ctx context.Context, q *seqpb.SetMoveRequest) (*seqpb.
 		return nil, err
 	}
 	// A dry run only warns, because seqctl set balance counts keys with dry runs to any target.
-	unused := sets.MoveUnused{From: q.From, To: q.To, Source: unusedKeysOf(from.UnusedKeys), Target: unusedKeysOf(to.UnusedKeys)}
+	unused := sets.UnusedMove{From: q.From, To: q.To, Source: unusedKeysOf(from.UnusedKeys), Target: unusedKeysOf(to.UnusedKeys)}
 	warning, refused := checkUnusedKeys(unused, plan, spaces)
 	if refused && !q.DryRun {
 		return nil, status.Invalidf("%s", warning)

@@ -27,7 +27,7 @@ func reportUnusedKeys(m *state.Meta) (untouched uint64, exempt []uint32) {
 }
 
 // checkUnusedKeys checks each space of a migration. A refusal takes precedence over a warning.
-func checkUnusedKeys(move sets.MoveUnused, plan []sets.Range, spaces []terms.Space) (warning string, refused bool) {
+func checkUnusedKeys(move sets.UnusedMove, plan []sets.Range, spaces []terms.Space) (warning string, refused bool) {
 	for _, space := range spaces {
 		if !sets.OverlapAny(plan, sets.Whole(space)) {
 			continue

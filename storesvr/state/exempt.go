@@ -41,7 +41,7 @@ func (c *Import) lowersUnusedKeys(target *Meta) bool {
 
 // learnUntouched makes new keys start at least as high as in a chunk's source. A Set that has never had a
 // margin takes over the exemptions of all spaces, because the value applies to all of them too.
-// sets.MoveUnused predicts this, and must agree.
+// sets.UnusedMove predicts this, and must agree.
 func (m *Meta) learnUntouched(c *Import) {
 	if m.Untouched == 0 && len(c.Exempt) > 0 {
 		m.Recovery.Exempt = c.Exempt

@@ -105,7 +105,7 @@ func TestMigrationNeverLowersTheStartOfUnusedKeys(t *testing.T) {
 				s.restore(c.targetMargin, c.targetExempt...)
 			}
 			r := sets.Whole(terms.DefaultSpaces()[c.chunk-1])
-			move := sets.MoveUnused{
+			move := sets.UnusedMove{
 				Source: sets.UnusedStart{Untouched: c.sourceMargin, Exempt: c.sourceExempt},
 				Target: sets.UnusedStart{Untouched: c.targetMargin, Exempt: c.targetExempt},
 			}

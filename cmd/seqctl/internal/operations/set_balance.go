@@ -195,7 +195,7 @@ func (b *balancing) rehearse(ctx context.Context, moves []balanceMove) (possible
 		if err != nil {
 			return nil, err
 		}
-		unused := sets.MoveUnused{
+		unused := sets.UnusedMove{
 			From: m.From, Source: startOf(m.From, sets.UnusedStartOf(found.SourceUntouched, found.SourceExemptSpaces)),
 			To: m.To, Target: startOf(m.To, sets.UnusedStartOf(found.TargetUntouched, found.TargetExemptSpaces)),
 		}
