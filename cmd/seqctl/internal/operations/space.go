@@ -120,26 +120,23 @@ func UpgradedSets(ctx context.Context, a *app.App) ([]answers.Set, error) {
 	if err != nil {
 		return nil, err
 	}
-	for i := range all {
-		if err := state.CheckMinVersion(all[i].Name, all[i].ClusterVersion); err != nil {
-			return nil, err
-		}
-	}
-	return all, nil
+	return all, checkVersions(all)
 }
 
-// requireMinVersion makes the same check for a change that does not need all Sets. It passes over a Set that does
-// not answer.
+// requireMinVersion makes the same check for a change that does not need all Sets.
 func requireMinVersion(ctx context.Context, a *app.App) error {
 	view, err := allsets.Ask(ctx, a)
 	if err != nil {
 		return err
 	}
-	for i := range view.Sets {
-		if s := &view.Sets[i]; s.Sections > 0 {
-			if err := state.CheckMinVersion(s.Name, s.ClusterVersion); err != nil {
-				return err
-			}
+	answered := slices.DeleteFunc(view.Sets, func(s answers.Set) bool { return s.Sections == 0 })
+	return checkVersions(answered)
+}
+
+func checkVersions(all []answers.Set) error {
+	for i := range all {
+		if err := state.CheckMinVersion(all[i].Name, all[i].ClusterVersion); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -61,7 +61,8 @@ It returns once the counters are deleted. If it is interrupted, run it again.`,
 
 func (d *spaceDropping) run(c *cobra.Command, args []string) error {
 	ctx := c.Context()
-	if _, err := UpgradedSets(ctx, d.App); err != nil {
+	all, err := UpgradedSets(ctx, d.App)
+	if err != nil {
 		return err
 	}
 	space, err := checkDrop(ctx, d.App, args[0])
@@ -72,7 +73,7 @@ func (d *spaceDropping) run(c *cobra.Command, args []string) error {
 	if space.Dropped {
 		fmt.Fprintf(d.Err, "space %s is dropped already\n", space.Name)
 	} else {
-		if keys, err = d.confirm(c, space); err != nil {
+		if keys, err = d.confirm(c, space, all); err != nil {
 			return err
 		}
 		name := space.Name
@@ -110,12 +111,8 @@ func checkDrop(ctx context.Context, a *app.App, name string) (terms.Space, error
 }
 
 // confirm makes the checks that protect the operator from a mistake, and returns the number of keys.
-func (d *spaceDropping) confirm(c *cobra.Command, space terms.Space) (*uint64, error) {
+func (d *spaceDropping) confirm(c *cobra.Command, space terms.Space, all []answers.Set) (*uint64, error) {
 	ctx := c.Context()
-	all, err := AllSets(ctx, d.App)
-	if err != nil {
-		return nil, err
-	}
 	if i := slices.IndexFunc(all, func(s answers.Set) bool { return s.Closed != "" }); i >= 0 {
 		return nil, fmt.Errorf("set %s is closed, so nothing was dropped: restore or reopen it first", all[i].Name)
 	}
