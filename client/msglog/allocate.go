@@ -31,7 +31,7 @@ func (d *delivery) allocate(ctx context.Context, runs []*run) (needed bool) {
 		}
 		needed = true
 		if r.ranges == rangesMax {
-			r.err = fmt.Errorf("%d numbers of %q, up to %d, were all taken: advance its counter beyond the table's, or raise Config.Grace if writers are slow",
+			r.err = fmt.Errorf("%d numbers of %q, up to %d, were all taken: advance its counter if the table is ahead of it, end a hung transaction, or raise Config.Grace if writers are slow",
 				rangesMax, r.conversation, r.last)
 			continue
 		}
@@ -84,7 +84,7 @@ func (r *run) request(space string) client.Request {
 func (r *run) take(numbers client.Result) {
 	r.seq, r.last = numbers.First, numbers.First+int64(len(r.numbered)-1)
 	r.neighbors, r.voidGap, r.since = neighbors{below: numbers.First - 1}, numbers.Discontinuity != nil, time.Now()
-	r.requestID = [16]byte{}
+	r.requestID, r.replayed = [16]byte{}, numbers.Replayed
 	r.ranges++
 	if r.overtakes() { // The counter is below the table's numbers.
 		r.giveUpRange()

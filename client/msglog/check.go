@@ -200,7 +200,7 @@ func (l *Log) check(ctx context.Context, writes bool, answered func()) error {
 	}
 	if writes {
 		if l.cfg.Dialect == MySQL && isMySQLReplica(ctx, conn, names) {
-			return errors.New(isReplica)
+			return errors.New(isReplica + ifPrimary)
 		}
 		answered()
 		if err := l.checkInsert(ctx, conn); err != nil {

@@ -21,7 +21,7 @@ import (
 // stall is the time after which a step counts as slow. It exceeds a normal write.
 func (l *Log) stall() time.Duration { return max(l.cfg.Grace/10, 100*time.Millisecond) }
 
-// hungAfter is the longest time for which one connection may keep the appends on others waiting. MySQL has no shorter idle limit.
+// hungAfter is the time after which other appends stop waiting for a connection. MySQL has no idle limit below a second.
 func (l *Log) hungAfter() time.Duration { return max(l.cfg.Grace, time.Second) }
 
 // silentAfter is the time after which the Log's own statements of one transaction count as unanswered. It is long, so that
@@ -61,6 +61,8 @@ type transaction struct {
 	abort context.CancelFunc
 	// leave frees the transaction's slot of connectionSemaphore, and unwatch ends Log.watch. Both may be called more than once.
 	leave, unwatch func()
+	// roundTrip is how long the transaction took to begin.
+	roundTrip time.Duration
 	// idleMax is the idle time after which the server ends the transaction, or 0. On MySQL, the statement restore undoes that.
 	idleMax time.Duration
 	restore string
@@ -147,9 +149,11 @@ func (l *Log) tryOpen(wanted context.Context) (_ *transaction, err error) {
 	if l.awaitsStandby(ctx, t.conn) {
 		return nil, errStandbyAwaited
 	}
+	start := time.Now()
 	if t.Tx, err = t.conn.BeginTx(ctx, &sql.TxOptions{Isolation: l.dialect.isolation}); err != nil {
 		return nil, err
 	}
+	t.roundTrip = time.Since(start)
 	return t, nil
 }
 

@@ -28,8 +28,8 @@ type delivery struct {
 	shared, patient bool
 	// allocWait limits how long each round waits for its numbers. If it is 0, the delivery sets no limit of its own.
 	allocWait time.Duration
-	// leaveAdmission frees the slot that admit has taken. It may be called more than once.
-	leaveAdmission func()
+	// These free the slots that admit and admitAndDeliver have taken. They may be called more than once.
+	leaveAdmission, leaveConversation func()
 }
 
 // admit waits for an admission slot, so that appends in a backlog wait without holding numbers, for which readers
@@ -46,12 +46,10 @@ func (d *delivery) admitAndDeliver(ctx context.Context, runs []*run) (down bool,
 	if len(runs) > 1 {
 		key.kind, key.name = fanOutSemaphore, runs[0].messages[0].ID
 	}
-	_, leave, err := enter(ctx, key, d.conversationAppendsMax())
-	if err != nil {
+	if d.leaveConversation, err = enterFor(ctx, key, d.conversationAppendsMax(), d.hungAfter()); err != nil {
 		return false, err
 	}
-	defer leave()
-	defer time.AfterFunc(d.silentAfter(), leave).Stop()
+	defer d.leaveConversation()
 	if err := d.admit(ctx); err != nil {
 		return false, err
 	}
@@ -74,7 +72,7 @@ func (d *delivery) deliver(ctx context.Context, runs []*run) (down bool) {
 			// No error tells which runs a hung writer blocks. Random parts let the others through, on one connection.
 			ready = randomPart(ready)
 		}
-		err := d.writeRuns(ctx, ready)
+		err := d.writeInTurn(ctx, ready, d.isLocked(tries.last))
 		d.leaveAdmission()
 		if _, own := errors.AsType[callerError](err); own {
 			ready[0].err = err
@@ -187,6 +185,9 @@ func (d *delivery) writeRuns(ctx context.Context, runs []*run) error {
 	}
 	var callback func(*sql.Tx) error
 	if d.with != nil {
+		if err := d.fenceApart(ctx, &tickets[0]); err != nil {
+			return err
+		}
 		callback = func(tx *sql.Tx) error {
 			// The application's callback may be slow, so the admission slot is freed for other conversations first.
 			d.leaveAdmission()
@@ -240,9 +241,7 @@ func (d *delivery) diagnose(ctx context.Context, runs []*run, locked bool) (expl
 			r.since = time.Now()
 		}
 		r.neighbors = neighbors[i]
-		// The run may repeat the messages of a hung transaction just below it. Later writers could neither pass nor void both.
-		inTheWay := locked && r.prolongsGap() && time.Since(r.since) > d.cfg.Grace/2
-		if r.isStored() || r.taken() || r.overtakes() || inTheWay {
+		if r.isStored() || r.taken() || r.overtakes() || locked && d.isInTheWay(r) {
 			r.giveUpRange()
 			explained = true
 		}

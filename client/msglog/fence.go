@@ -67,11 +67,6 @@ func (t ticket) taken() bool    { return t.below >= t.seq || t.inHistory }
 func (t ticket) afterGap() bool { return t.seq-t.below > fenceWidth }
 func (t ticket) mustWait() bool { return t.afterGap() && !t.voidGap }
 
-// prolongsGap reports whether the range is what makes a few absent numbers below it into a long gap for the next writer.
-func (t ticket) prolongsGap() bool {
-	return t.below < t.seq-1 && !t.afterGap() && t.last-t.below >= fenceWidth
-}
-
 // end is the argument of neighborsOf for a range whose rows are not inserted.
 func (t ticket) end() span { return span{position{t.conversation, t.last}, t.last} }
 

@@ -5,13 +5,14 @@ import (
 	"database/sql/driver"
 	"fmt"
 	"math"
+	"time"
 )
 
 // This file lets the server end a transaction whose connection hangs, if its locks could stop other appends.
 //
 // A writer can pass fewer than fenceWidth absent numbers, and must void a longer gap, which fails on a locked row. Nor can it
 // use a number whose void is locked. So a transaction expires if it has many rows of one conversation, or if it voids.
-// One with a few messages stops only readers, and keeps its numbers however slow it is.
+// Writers can pass one with a few messages, so it keeps its numbers however slow it is.
 
 // stopsWriters reports whether a transaction for the tickets has to expire. Two shared deliveries of one process may hang together.
 func stopsWriters(tickets []ticket) bool {
@@ -25,6 +26,23 @@ func stopsWriters(tickets []ticket) bool {
 		}
 	}
 	return false
+}
+
+// fenceApart voids a long gap below the number of a callback's message in a transaction of its own. The callback's
+// transaction must not hold the fence, because it cannot expire.
+func (l *Log) fenceApart(ctx context.Context, t *ticket) error {
+	needed := t.voidGap && t.afterGap()
+	t.voidGap = false
+	if !needed {
+		return nil
+	}
+	return l.void(ctx, []span{{position{t.conversation, t.below + 1}, t.seq - 1}})
+}
+
+// idleLimit returns the limit for a transaction that has just begun. The server counts each round trip as idle time, so on
+// a slow link a fixed limit would end every attempt. Whole seconds keep the statements' texts few.
+func (l *Log) idleLimit(t *transaction) time.Duration {
+	return min(max(l.hungAfter(), (3*t.roundTrip).Round(time.Second)), time.Hour)
 }
 
 // insertCondition returns the WHERE clause of an insert, which is always true. On PostgreSQL, it sets the transaction's idle

@@ -12,6 +12,10 @@ import (
 // This file recognises a replica of MySQL or MariaDB, which accepts writes by default. MariaDB and the versions
 // of MySQL use different words.
 
+// ifPrimary continues the refusal, because a primary that has a source can look like a replica.
+const ifPrimary = ". If this server is the table's primary, list the table in replicate_ignore_table, " +
+	"or in a ring of primaries set auto_increment_increment to their number"
+
 // ringMin is the size of the smallest ring of primaries in which no server replicates its own replica.
 const ringMin = 3
 
@@ -26,9 +30,9 @@ func isMySQLReplica(ctx context.Context, conn *sql.Conn, names *strings.Replacer
 	}
 	replicas, known := show(ctx, conn, "SHOW REPLICAS", "SHOW SLAVE HOSTS")
 	var schema, table string
-	var primaries int
-	const query = "SELECT COALESCE($S, DATABASE()), $N, @@auto_increment_increment"
-	if !known || conn.QueryRowContext(ctx, names.Replace(query)).Scan(&schema, &table, &primaries) != nil {
+	var primaries, foldsCase int
+	const query = "SELECT COALESCE($S, DATABASE()), $N, @@auto_increment_increment, @@lower_case_table_names"
+	if !known || conn.QueryRowContext(ctx, names.Replace(query)).Scan(&schema, &table, &primaries, &foldsCase) != nil {
 		return false
 	}
 	// A member of a ring looks like the middle of a chain of replicas. Only the setting that keeps the primaries' IDs apart differs.
@@ -38,21 +42,22 @@ func isMySQLReplica(ctx context.Context, conn *sql.Conn, names *strings.Replacer
 	return slices.ContainsFunc(sources, func(source map[string]string) bool {
 		id := cmp.Or(source["source_server_id"], source["master_server_id"])
 		isMutual := slices.ContainsFunc(replicas, func(replica map[string]string) bool { return replica["server_id"] == id })
-		return !isMutual && passesFilters(source, schema, table)
+		return !isMutual && passesFilters(source, schema, table, foldsCase != 0)
 	})
 }
 
 var likeToPattern = strings.NewReplacer(`\_`, "_", `\%`, "%", "_", "?", "%", "*")
 
 // passesFilters applies a source's replication filters in the server's order.
-func passesFilters(source map[string]string, schema, table string) bool {
+func passesFilters(source map[string]string, schema, table string, foldsCase bool) bool {
 	lists := func(filter, name string) bool {
-		return slices.ContainsFunc(strings.Split(strings.ToLower(source[filter]), ","), func(item string) bool {
-			if strings.Contains(filter, "wild") {
-				matches, _ := path.Match(likeToPattern.Replace(item), strings.ToLower(name)) // A malformed pattern matches nothing.
-				return matches
-			}
-			return strings.EqualFold(item, name)
+		items := source[filter]
+		if foldsCase {
+			items, name = strings.ToLower(items), strings.ToLower(name)
+		}
+		return slices.ContainsFunc(strings.Split(items, ","), func(item string) bool {
+			matches, _ := path.Match(likeToPattern.Replace(item), name) // A malformed pattern matches nothing.
+			return item == name || matches && strings.Contains(filter, "wild")
 		})
 	}
 	name := schema + "." + table

@@ -57,7 +57,7 @@ func (l *Log) insertion(rows []newRow) (query string, args []any) {
 	first := rows[0].entry
 	if slices.ContainsFunc(rows, func(r newRow) bool { return r.entry != first }) {
 		from, values := l.messageTable(rows)
-		return query + "v.column4, v.column5" + l.eachOwn(", v.own%d") + " FROM " + from + l.failIfRowsAreLocked(), append(args, values...)
+		return query + "v.column4, v.column5" + l.eachOwn(", v.own%d") + " FROM " + from + l.failIfRowsAreLocked(sameNumber+sameID), append(args, values...)
 	}
 	// The rows differ only in their positions, so the other values are sent once.
 	spans := make([]span, len(rows))
@@ -65,7 +65,7 @@ func (l *Log) insertion(rows []newRow) (query string, args []any) {
 		spans[i] = span{r.position, r.seq}
 	}
 	from, positions := l.spanTable(spans)
-	return query + repeat("?", ", ", 2+len(l.cfg.Columns)) + " FROM " + from, slices.Concat(args, l.values(first), positions)
+	return query + repeat("?", ", ", 2+len(l.cfg.Columns)) + " FROM " + from + l.failIfRowsAreLocked(sameNumber), slices.Concat(args, l.values(first), positions)
 }
 
 // eachOwn repeats a format with the index of each of Config.Columns.
@@ -77,15 +77,20 @@ func (l *Log) eachOwn(format string) string {
 	return all.String()
 }
 
-// failIfRowsAreLocked returns the end of an insert of several messages. On MySQL 8, it makes the insert fail at once if
-// another transaction has one of its numbers or IDs. The shortest lock wait there is a second, which would use up the
-// deadlines of the other calls. The joins add no rows. Older versions and MariaDB ignore the comment.
-func (l *Log) failIfRowsAreLocked() string {
+// These joins find the rows with which an insert would conflict. They add no rows.
+const (
+	sameNumber = " LEFT JOIN $T same_seq ON same_seq.conversation = v.column2 AND same_seq.seq = v.column3"
+	sameID     = " LEFT JOIN $T same_id ON same_id.conversation = v.column2 AND same_id.message_id = v.column4"
+)
+
+// failIfRowsAreLocked returns the end of an insert. On MySQL 8, it makes the insert fail at once if another transaction
+// has a row of the joins. The shortest lock wait there is a second, which would use up the deadlines of the other calls,
+// and let a few retries fill the pool. Older versions and MariaDB ignore the comment.
+func (l *Log) failIfRowsAreLocked(joins string) string {
 	if l.cfg.Dialect != MySQL {
 		return ""
 	}
-	return " /*!80001 LEFT JOIN $T same_seq ON same_seq.conversation = v.column2 AND same_seq.seq = v.column3" +
-		" LEFT JOIN $T same_id ON same_id.conversation = v.column2 AND same_id.message_id = v.column4 FOR SHARE NOWAIT */"
+	return " /*!80001" + joins + " FOR SHARE NOWAIT */"
 }
 
 // messageTable is like spanTable for rows with different messages. Its column4 is the ID, and column5 the body.

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // A semaphore admits goroutines in order of arrival. Calls wait at semaphores instead of
@@ -26,6 +27,7 @@ const (
 	conversationSemaphore                      // the calls' own deliveries to one conversation
 	fanOutSemaphore                            // their deliveries to several conversations that begin with one message ID
 	admissionSemaphore                         // the deliveries between allocation and the first transaction
+	lockedSemaphore                            // the attempts of those that have met a lock in one conversation
 	absentSemaphore                            // the readers that wait for one absent number
 	voidSemaphore                              // the readers' void attempts in one conversation
 	allVoidsSemaphore                          // the void attempts of all conversations
@@ -70,6 +72,16 @@ func enter(ctx context.Context, key semaphoreKey, slots int) (g *semaphore, leav
 		forget()
 		return nil, nil, ctx.Err()
 	}
+}
+
+// enterFor is like enter, but frees the slot after a time, so that a holder whose connection hangs does not keep it.
+func enterFor(ctx context.Context, key semaphoreKey, slots int, limit time.Duration) (leave func(), err error) {
+	_, free, err := enter(ctx, key, slots)
+	if err != nil {
+		return nil, err
+	}
+	timer := time.AfterFunc(limit, free)
+	return func() { timer.Stop(); free() }, nil
 }
 
 // appendsMax is how many deliveries may hold numbers for which they have not yet tried a transaction.

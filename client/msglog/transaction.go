@@ -31,8 +31,8 @@ var errCallbackPanicked = errors.New("the callback has panicked")
 // transaction. The statements wait only briefly for locks; see isLocked. The callback runs in the caller's
 // goroutine, and with the connection's own settings.
 //
-// If expires is set, the server ends the transaction once its connection hangs; see idle.go. That never
-// applies to a callback, which may take any time.
+// If expires is set, the server ends the transaction once its connection hangs; see idle.go. A transaction
+// with a callback must not expire, because that may take any time.
 //
 // write returns when ctx ends. A commit that has begun then goes on; see connection.go.
 func (l *Log) write(ctx context.Context, expires bool, statements func(*transaction) error, callback func(*sql.Tx) error) error {
@@ -40,8 +40,8 @@ func (l *Log) write(ctx context.Context, expires bool, statements func(*transact
 	if err != nil {
 		return err
 	}
-	if expires && callback == nil {
-		t.idleMax = min(l.hungAfter(), time.Hour)
+	if expires {
+		t.idleMax = l.idleLimit(t)
 	}
 	inserted, called, outcome := make(chan struct{}), make(chan error, 2), make(chan error, 1)
 	go func() {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 )
 
 // All readers void absent numbers with Log.void. They differ in what they do if a writer has locked one:
@@ -156,12 +155,11 @@ func (l *Log) voidWhenUnlocked(ctx context.Context, absent []span) error {
 // writeVoids runs one void attempt. A hung fan-out can block a reader in each of its conversations,
 // so all attempts together get only a part of the pool.
 func (l *Log) writeVoids(ctx context.Context, statements func(*transaction) error) error {
-	_, leave, err := enter(ctx, semaphoreKey{db: l.db, kind: allVoidsSemaphore}, l.voidsMax())
+	leave, err := enterFor(ctx, semaphoreKey{db: l.db, kind: allVoidsSemaphore}, l.voidsMax(), l.silentAfter())
 	if err != nil {
 		return err
 	}
 	defer leave()
-	defer time.AfterFunc(l.silentAfter(), leave).Stop()
 	return l.write(ctx, true, statements, nil)
 }
 

@@ -132,7 +132,7 @@ func testReplicas(t *testing.T, isMySQL bool) {
 		{"replicate_do_db", "other", false},
 		{"replicate_do_db", "other,test", true},
 		{"replicate_ignore_db", "test", false},
-		{"replicate_ignore_db", "other", true},
+		{"replicate_ignore_db", "TEST", true},
 		{"replicate_do_table", "test.other", false},
 		{"replicate_do_table", "test.messages", true},
 		{"replicate_ignore_table", "test.messages", false},

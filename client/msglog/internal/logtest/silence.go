@@ -13,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // These tests let one connection fall silent. Like lib/pq, it does not answer when its context ends.
@@ -25,20 +26,24 @@ func (d Database) runSilences(t *testing.T) {
 		return // It has no server.
 	}
 	for name, test := range map[string]func(*batches){
-		"a silent batch stops no room":           (*batches).silentBatch,
-		"a silent fence stops no room":           (*batches).silentFence,
-		"a silent void stops no writer":          (*batches).silentVoid,
-		"a silent void stops no other void":      (*batches).silentVoidBesideAnother,
-		"an append outlasts its silent void":     (*batches).silentOwnVoid,
-		"a larger retry stops no room":           (*batches).largerRetry,
-		"a small batch keeps its numbers":        (*batches).slowSmallBatch,
-		"a callback after a gap may be slow":     (*batches).slowCallbackAfterGap,
-		"the connection keeps its idle limit":    (*batches).idleLimitIsRestored,
-		"a call returns from any statement":      (*batches).callsReturn,
-		"an abandoned query gets a replacement":  (*batches).abandonedQuery,
-		"an abandoned append has its own memory": (*batches).abandonedEntries,
-		"a silent check stops no other call":     (*batches).silentCheck,
-		"a slow check runs alone":                (*batches).slowCheck,
+		"a silent batch stops no room":                (*batches).silentBatch,
+		"a silent fence stops no room":                (*batches).silentFence,
+		"a silent void stops no writer":               (*batches).silentVoid,
+		"a silent void stops no other void":           (*batches).silentVoidBesideAnother,
+		"an append outlasts its silent void":          (*batches).silentOwnVoid,
+		"a silent purge stops no retry":               (*batches).silentPurge,
+		"retries stop no room":                        (*batches).manyRetries,
+		"a silent callback after a gap stops no room": (*batches).silentCallbackAfterGap,
+		"a batch passes a slow link":                  (*batches).slowLink,
+		"a larger retry stops no room":                (*batches).largerRetry,
+		"a small batch keeps its numbers":             (*batches).slowSmallBatch,
+		"a callback after a gap may be slow":          (*batches).slowCallbackAfterGap,
+		"the connection keeps its idle limit":         (*batches).idleLimitIsRestored,
+		"a call returns from any statement":           (*batches).callsReturn,
+		"an abandoned query gets a replacement":       (*batches).abandonedQuery,
+		"an abandoned append has its own memory":      (*batches).abandonedEntries,
+		"a silent check stops no other call":          (*batches).silentCheck,
+		"a slow check runs alone":                     (*batches).slowCheck,
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := d.startBatches(t)
@@ -141,6 +146,78 @@ func (b *batches) silentOwnVoid() {
 	b.awaitHeld(&b.counted.commits, 1)
 	b.returns(duplicate, msglog.Receipt{Seq: 1, Duplicate: true})
 	release()
+}
+
+func (b *batches) silentPurge() {
+	b.stored(b.start("old", "a", 1))
+	release := b.hold(&b.counted.commits, 1)
+	purge := inBackground(func() error { return b.shared().Purge(b.ctx, b.room("old"), 1) })
+	b.awaitHeld(&b.counted.commits, 1)
+	b.returns(b.start("old", "a", 2), msglog.Receipt{Seq: 1, Duplicate: true})
+	release()
+	must(b, purge())
+}
+
+// The grace period is so long that no slot is freed by its timer.
+func (b *batches) manyRetries() {
+	b.grace = time.Hour
+	b.db.SetMaxOpenConns(8)
+	log := b.log(newNumbers(b.T))
+	release := b.hold(&b.counted.commits, 1)
+	hung := b.startWith(log, "busy", "a", nil)
+	b.awaitHeld(&b.counted.commits, 1)
+	var retries []*call
+	for range 12 {
+		retries = append(retries, b.startWith(log, "busy", "a", nil))
+	}
+	testenv.Eventually(b, Timeout/4, "all retries wait for the lock", func() bool { return b.goroutines("(*delivery).deliver+") == 1+len(retries) })
+	b.returns(b.startWith(log, "busy", "later", nil), msglog.Receipt{Seq: 2})
+
+	// If one retry is slow, the others begin no transaction.
+	attempt, resume := b.silence("INSERT")
+	b.awaitHeld(attempt, 1)
+	testenv.Eventually(b, Timeout/4, "the retries take turns", func() bool { return b.goroutines("msglog.enterFor+") >= len(retries)-2 })
+	resume()
+	release()
+	b.returns(hung, msglog.Receipt{Seq: 1})
+	for _, c := range retries {
+		b.returns(c, msglog.Receipt{Seq: 1, Duplicate: true})
+	}
+}
+
+func (b *batches) silentCallbackAfterGap() {
+	b.script("lost", client.Result{First: 1000, Discontinuity: &client.Hole{}})
+	log, callback := b.shared(), new(gate)
+	release := b.hold(callback, 1)
+	hung := inBackground(func() error {
+		_, err := log.AppendWith(b.ctx, b.room("lost"), "a", nil, func(*sql.Tx, int64) error {
+			callback.pass()
+			return nil
+		})
+		return err
+	})
+	b.awaitHeld(callback, 1)
+	b.returns(b.start("lost", "b", 1001), msglog.Receipt{Seq: 1001})
+	release()
+	must(b, hung())
+	b.reads("lost", "1000:a 1001:b")
+}
+
+// The beginning of a transaction, and the check after its insert, each take longer than the grace period.
+func (b *batches) slowLink() {
+	b.db.SetMaxOpenConns(1)
+	log := b.log(newNumbers(b.T))
+	begin := b.hold(&b.counted.begins, math.MaxInt)
+	check, resume := b.silence("SELECT created_ms")
+	slow := b.startBatch(log, "far", 16)
+	b.awaitHeld(&b.counted.begins, 1)
+	notify.Pause(b.ctx, beyondIdleLimit)
+	begin()
+	b.awaitHeld(check, 1)
+	notify.Pause(b.ctx, beyondIdleLimit)
+	resume()
+	must(b, slow())
+	b.tookTransactions(1)
 }
 
 // A consumer repeats a small batch that hangs, with the messages that have arrived since.
