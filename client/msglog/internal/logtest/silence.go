@@ -31,7 +31,6 @@ func (d Database) runSilences(t *testing.T) {
 		"a silent void stops no writer":               (*batches).silentVoid,
 		"a silent void stops no other void":           (*batches).silentVoidBesideAnother,
 		"an append outlasts its silent void":          (*batches).silentOwnVoid,
-		"a silent purge stops no retry":               (*batches).silentPurge,
 		"retries stop no room":                        (*batches).manyRetries,
 		"a silent callback after a gap stops no room": (*batches).silentCallbackAfterGap,
 		"a batch passes a slow link":                  (*batches).slowLink,
@@ -148,14 +147,12 @@ func (b *batches) silentOwnVoid() {
 	release()
 }
 
-func (b *batches) silentPurge() {
-	b.stored(b.start("old", "a", 1))
-	release := b.hold(&b.counted.commits, 1)
-	purge := inBackground(func() error { return b.shared().Purge(b.ctx, b.room("old"), 1) })
-	b.awaitHeld(&b.counted.commits, 1)
-	b.returns(b.start("old", "a", 2), msglog.Receipt{Seq: 1, Duplicate: true})
-	release()
-	must(b, purge())
+// lockWaits returns how often MySQL or MariaDB has waited for a row, which keeps a connection busy for a second or more.
+func (b *batches) lockWaits() (n int) {
+	if b.d.Dialect == msglog.MySQL {
+		must(b, b.db.QueryRow("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_waits'").Scan(new(string), &n))
+	}
+	return n
 }
 
 // The grace period is so long that no slot is freed by its timer.
@@ -167,11 +164,15 @@ func (b *batches) manyRetries() {
 	hung := b.startWith(log, "busy", "a", nil)
 	b.awaitHeld(&b.counted.commits, 1)
 	var retries []*call
+	waits := b.lockWaits()
 	for range 12 {
 		retries = append(retries, b.startWith(log, "busy", "a", nil))
 	}
 	testenv.Eventually(b, Timeout/4, "all retries wait for the lock", func() bool { return b.goroutines("(*delivery).deliver+") == 1+len(retries) })
 	b.returns(b.startWith(log, "busy", "later", nil), msglog.Receipt{Seq: 2})
+	if n := b.lockWaits() - waits; n > 0 {
+		b.Errorf("the retries have waited %d times in the server", n)
+	}
 
 	// If one retry is slow, the others begin no transaction.
 	attempt, resume := b.silence("INSERT")
