@@ -46,7 +46,7 @@ func (d *delivery) admitAndDeliver(ctx context.Context, runs []*run) (down bool,
 	if len(runs) > 1 {
 		key.kind, key.name = fanOutSemaphore, runs[0].messages[0].ID
 	}
-	if d.leaveConversation, err = enterFor(ctx, key, d.conversationAppendsMax(), d.hungAfter()); err != nil {
+	if d.leaveConversation, err = enterFor(ctx, key, d.conversationAppendsMax(), d.silentAfter()); err != nil {
 		return false, err
 	}
 	defer d.leaveConversation()

@@ -36,7 +36,8 @@ func (l *Log) fenceApart(ctx context.Context, t *ticket) error {
 	if !needed {
 		return nil
 	}
-	return l.void(ctx, []span{{position{t.conversation, t.below + 1}, t.seq - 1}})
+	// An append does not queue behind the readers' voids.
+	return l.write(ctx, true, l.voidStatements(ctx, []span{{position{t.conversation, t.below + 1}, t.seq - 1}}), nil)
 }
 
 // idleLimit returns the limit for a transaction that has just begun. The server counts each round trip as idle time, so on

@@ -77,10 +77,11 @@ func (l *Log) eachOwn(format string) string {
 	return all.String()
 }
 
-// These joins find the rows with which an insert would conflict. They add no rows.
+// These joins find the rows with which an insert would conflict. They add no rows. If a text column were compared with
+// bytes, MySQL would scan and lock the whole table. An ID that is not UTF-8 matches nothing, so its insert waits.
 const (
-	sameNumber = " LEFT JOIN $T same_seq ON same_seq.conversation = v.column2 AND same_seq.seq = v.column3"
-	sameID     = " LEFT JOIN $T same_id ON same_id.conversation = v.column2 AND same_id.message_id = v.column4"
+	sameNumber = " LEFT JOIN $T same_seq ON same_seq.conversation = CONVERT(v.column2 USING utf8mb4) AND same_seq.seq = v.column3"
+	sameID     = " LEFT JOIN $T same_id ON same_id.conversation = CONVERT(v.column2 USING utf8mb4) AND same_id.message_id = CONVERT(v.column4 USING utf8mb4)"
 )
 
 // failIfRowsAreLocked returns the end of an insert. On MySQL 8, it makes the insert fail at once if another transaction

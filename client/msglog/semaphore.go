@@ -27,7 +27,7 @@ const (
 	conversationSemaphore                      // the calls' own deliveries to one conversation
 	fanOutSemaphore                            // their deliveries to several conversations that begin with one message ID
 	admissionSemaphore                         // the deliveries between allocation and the first transaction
-	lockedSemaphore                            // the attempts of those that have met a lock in one conversation
+	lockedSemaphore                            // the attempts of the deliveries that have met a lock in one conversation
 	absentSemaphore                            // the readers that wait for one absent number
 	voidSemaphore                              // the readers' void attempts in one conversation
 	allVoidsSemaphore                          // the void attempts of all conversations

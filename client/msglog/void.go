@@ -19,6 +19,10 @@ func (s span) rows() int { return int(min(s.last-s.seq, fenceWidth)) + 1 }
 // void marks runs of absent numbers as unused, all or none. A short run leaves the rows alone that have
 // appeared in it. A long one must end at a number that seqsvr issued, and is voided as by that number's writer.
 func (l *Log) void(ctx context.Context, absent []span) error {
+	return l.writeVoids(ctx, l.voidStatements(ctx, absent))
+}
+
+func (l *Log) voidStatements(ctx context.Context, absent []span) func(*transaction) error {
 	sorted := slices.SortedFunc(slices.Values(absent), func(a, b span) int { return a.compare(b.position) })
 	var numbers []span
 	var ends []ticket
@@ -33,7 +37,7 @@ func (l *Log) void(ctx context.Context, absent []span) error {
 			numbers = append(numbers, following(run.conversation, run.seq-1, int64(run.rows()))...)
 		}
 	}
-	return l.writeVoids(ctx, func(tx *transaction) error {
+	return func(tx *transaction) error {
 		if err := l.failIfLocked(ctx, tx, inFirstConversation); err != nil {
 			return err
 		}
@@ -45,7 +49,7 @@ func (l *Log) void(ctx context.Context, absent []span) error {
 			return err
 		}
 		return l.insert(ctx, tx, ends)
-	})
+	}
 }
 
 // ErrHiddenRow means that a number has a row that the reader cannot select, so the reader cannot pass it.

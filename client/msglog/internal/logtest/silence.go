@@ -34,6 +34,9 @@ func (d Database) runSilences(t *testing.T) {
 		"retries stop no room":                        (*batches).manyRetries,
 		"a silent callback after a gap stops no room": (*batches).silentCallbackAfterGap,
 		"a batch passes a slow link":                  (*batches).slowLink,
+		"a silent void stops no callback":             (*batches).silentVoidBesideCallback,
+		"retries with new numbers stop no room":       (*batches).regroupedRetries,
+		"text columns lock no other row":              (*batches).textColumns,
 		"a larger retry stops no room":                (*batches).largerRetry,
 		"a small batch keeps its numbers":             (*batches).slowSmallBatch,
 		"a callback after a gap may be slow":          (*batches).slowCallbackAfterGap,
@@ -138,6 +141,22 @@ func (b *batches) silentVoidBesideAnother() {
 	finish()
 }
 
+func (b *batches) silentVoidBesideCallback() {
+	b.db.SetMaxOpenConns(4) // The readers' voids get one connection, which no timer frees within the test.
+	b.grace = time.Hour
+	log, followers := b.shared(), []msglog.Follower{{Conversation: b.room("first"), Issued: 1, Reported: time.Unix(1, 0)}}
+	release := b.hold(&b.counted.commits, 1)
+	read := inBackground(func() error {
+		_, err := log.FollowMany(b.ctx, followers)
+		return err
+	})
+	b.awaitHeld(&b.counted.commits, 1)
+	b.script("lost", client.Result{First: 1000, Discontinuity: &client.Hole{}})
+	_, err := log.AppendWith(b.ctx, b.room("lost"), "a", nil, func(*sql.Tx, int64) error { return nil })
+	release()
+	must(b, errors.Join(err, read()))
+}
+
 func (b *batches) silentOwnVoid() {
 	b.stored(b.start("old", "a", 1))
 	release := b.hold(&b.counted.commits, 1)
@@ -184,6 +203,55 @@ func (b *batches) manyRetries() {
 	for _, c := range retries {
 		b.returns(c, msglog.Receipt{Seq: 1, Duplicate: true})
 	}
+}
+
+// The hung batch and its retry have both slots of the conversation.
+func (b *batches) regroupedRetries() {
+	b.grace = 200 * time.Millisecond
+	b.db.SetMaxOpenConns(4)
+	log := b.log(newNumbers(b.T))
+	release := b.hold(&b.counted.commits, 1)
+	hung := b.startBatch(log, "busy", 2)
+	b.awaitHeld(&b.counted.commits, 1)
+	attempt, resume := b.silence("INSERT")
+	retry := b.startBatch(log, "busy", 3)
+	b.awaitHeld(attempt, 1)
+	resume()
+	b.returns(b.startWith(log, "busy", "later", nil), msglog.Receipt{Seq: 6})
+	release()
+	must(b, errors.Join(hung(), retry()))
+	b.hasMessages("busy", 4)
+}
+
+// A hung writer has a row of the same conversation, in a table whose names and IDs are text.
+func (b *batches) textColumns() {
+	if b.d.Dialect != msglog.MySQL {
+		return
+	}
+	log, err := msglog.New(b.db, msglog.Config{Dialect: msglog.MySQL, Numbers: newNumbers(b.T), Space: "conv", Table: "texts"})
+	must(b, err)
+	var collation string
+	must(b, b.db.QueryRow("SELECT IF(VERSION() LIKE '%MariaDB%', 'utf8mb4_nopad_bin', 'utf8mb4_0900_bin')").Scan(&collation))
+	exec(b, b.db, strings.ReplaceAll(log.Schema(), "VARBINARY(255)", "VARCHAR(255) COLLATE "+collation))
+	defer exec(b, b.db, "DROP TABLE texts")
+	const room = "café 😀"
+	hung, err := b.db.BeginTx(b.ctx, nil)
+	must(b, err)
+	defer func() { _ = hung.Rollback() }()
+	_, err = hung.Exec("INSERT INTO texts (conversation, seq, last_seq, created_ms, message_id) VALUES (?, 9, 9, 0, 'hung')", room)
+	must(b, err)
+	_, err = log.AppendMany(b.ctx, []string{room, "other"}, "é", nil)
+	must(b, err)
+	_, err = log.AppendBatch(b.ctx, []msglog.Entry{{Conversation: room, ID: "É"}, {Conversation: room, ID: "😀"}})
+	must(b, err)
+	if page, err := log.Read(b.ctx, room, 0, 10); err != nil || labels(page) != "1:é 2:É 3:😀" {
+		b.Errorf("got %q, %v", labels(page), err)
+	}
+
+	// The usual table also takes IDs that are not text.
+	_, err = b.log(newNumbers(b.T)).AppendBatch(b.ctx, b.entries("binary", "\xff", 2))
+	must(b, err)
+	b.hasMessages("binary", 2)
 }
 
 func (b *batches) silentCallbackAfterGap() {
