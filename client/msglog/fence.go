@@ -242,9 +242,10 @@ func following(conversation string, last, n int64) (spans []span) {
 func (l *Log) insertVoids(ctx context.Context, tx *transaction, spans []span, suffix string) (inserted int64, err error) {
 	for chunk := range slices.Chunk(spans, listMax) {
 		from, args := l.spanTable(chunk)
+		condition, values := l.insertCondition(tx)
 		// Without a WHERE clause, SQLite would read the suffix as the condition of a join.
-		query := "INSERT INTO $T (conversation, seq, last_seq, created_ms) SELECT column2, column3, column4, ? FROM " + from + l.insertCondition(tx) + suffix
-		args = append([]any{time.Now().UnixMilli()}, args...)
+		query := "INSERT INTO $T (conversation, seq, last_seq, created_ms) SELECT column2, column3, column4, ? FROM " + from + condition + suffix
+		args = slices.Concat([]any{time.Now().UnixMilli()}, args, values)
 		result, err := tx.ExecContext(ctx, l.sql(query), args...)
 		if err != nil {
 			return inserted, err

@@ -5,6 +5,7 @@ import (
 	"database/sql/driver"
 	"fmt"
 	"math"
+	"strconv"
 	"time"
 )
 
@@ -41,18 +42,20 @@ func (l *Log) fenceApart(ctx context.Context, t *ticket) error {
 }
 
 // idleLimit returns the limit for a transaction that has just begun. The server counts each round trip as idle time, so on
-// a slow link a fixed limit would end every attempt. Whole seconds keep the statements' texts few.
+// a slow link a fixed limit would end every attempt.
 func (l *Log) idleLimit(t *transaction) time.Duration {
-	return min(max(l.hungAfter(), (3*t.roundTrip).Round(time.Second)), time.Hour)
+	return min(max(l.hungAfter(), 3*t.roundTrip), time.Hour)
 }
 
 // insertCondition returns the WHERE clause of an insert, which is always true. On PostgreSQL, it sets the transaction's idle
-// limit. An earlier statement cannot do that, because the server counts a slow upload as idle time.
-func (l *Log) insertCondition(t *transaction) string {
-	if t.idleMax == 0 || l.cfg.Dialect != PostgreSQL {
-		return " WHERE TRUE "
+// limit. An earlier statement cannot do that, because the server counts a slow upload as idle time. The text is the same
+// without a limit, so that drivers prepare one statement.
+func (l *Log) insertCondition(t *transaction) (clause string, args []any) {
+	if l.cfg.Dialect != PostgreSQL {
+		return " WHERE TRUE ", nil
 	}
-	return fmt.Sprintf(" WHERE (SELECT set_config('idle_in_transaction_session_timeout', '%d', TRUE)) IS NOT NULL ", t.idleMax.Milliseconds())
+	const setting = " WHERE (SELECT CASE WHEN ? THEN set_config('idle_in_transaction_session_timeout', ?, TRUE) ELSE '' END) IS NOT NULL "
+	return setting, []any{t.idleMax > 0, strconv.FormatInt(t.idleMax.Milliseconds(), 10)}
 }
 
 // mysqlSettings selects the statement that restores the lock wait and the idle limit. Only MariaDB executes the

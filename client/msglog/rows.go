@@ -41,8 +41,9 @@ func (l *Log) insertRows(ctx context.Context, tx *transaction, tickets []ticket)
 	}
 	for chunk := range slices.Chunk(rows, listMax) {
 		query, args := l.insertion(chunk)
-		if tx.idleMax > 0 && l.cfg.Dialect == PostgreSQL {
-			query += l.insertCondition(tx)
+		if l.cfg.Dialect == PostgreSQL {
+			condition, values := l.insertCondition(tx)
+			query, args = query+condition, append(args, values...)
 		}
 		if _, err := tx.ExecContext(ctx, l.sql(query), args...); err != nil {
 			return err
