@@ -22,6 +22,7 @@ func (l *Log) void(ctx context.Context, absent []span) error {
 	return l.writeVoids(ctx, l.voidStatements(ctx, absent))
 }
 
+// voidStatements is void for a caller that makes the transaction itself.
 func (l *Log) voidStatements(ctx context.Context, absent []span) func(*transaction) error {
 	sorted := slices.SortedFunc(slices.Values(absent), func(a, b span) int { return a.compare(b.position) })
 	var numbers []span

@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
 	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
@@ -40,11 +41,7 @@ func startMember(t *testing.T, isMySQL bool, id int) *member {
 
 func (m *member) exec(statements ...string) {
 	m.Helper()
-	for _, statement := range statements {
-		if _, err := m.db.Exec(statement); err != nil {
-			m.Fatalf("%s: %v", statement, err)
-		}
-	}
+	logtest.Exec(m, m.db, statements...)
 }
 
 func (m *member) log(db *sql.DB) *msglog.Log {

@@ -1,7 +1,6 @@
 package logtest
 
 import (
-	"database/sql"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,15 +11,6 @@ import (
 )
 
 // This file tests the checks at a Log's first use.
-
-func exec(t testing.TB, db *sql.DB, statements ...string) {
-	t.Helper()
-	for _, statement := range statements {
-		if _, err := db.Exec(statement); err != nil {
-			t.Fatalf("%s: %v", statement, err)
-		}
-	}
-}
 
 func (d Database) firstBurst(t *testing.T) {
 	b := d.startBatches(t)
@@ -97,7 +87,7 @@ var setups = map[msglog.Dialect][]setup{
 
 func (d Database) unsafeTables(t *testing.T) {
 	if d.Dialect == msglog.PostgreSQL {
-		exec(t, d.Open(t), "CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false)")
+		Exec(t, d.Open(t), "CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false)")
 	}
 	for i, s := range slices.Concat(nullSetups, setups[d.Dialect]) {
 		db := d.Open(t)
@@ -105,9 +95,9 @@ func (d Database) unsafeTables(t *testing.T) {
 		cfg := msglog.Config{Dialect: d.Dialect, Numbers: &script{1}, Space: "conv", Table: fmt.Sprint("setup", i), Columns: strings.Fields(s.column)}
 		log, err := msglog.New(db, cfg)
 		must(t, err)
-		exec(t, db, strings.Replace(log.Schema(), s.from, s.to, 1))
+		Exec(t, db, strings.Replace(log.Schema(), s.from, s.to, 1))
 		if s.statement != "" {
-			exec(t, db, s.statement)
+			Exec(t, db, s.statement)
 		}
 		_, appendErr := log.Append(t.Context(), "room", "a", nil)
 		_, readErr := log.Read(t.Context(), "room", 0, 1)
@@ -122,7 +112,7 @@ func (d Database) unsafeTables(t *testing.T) {
 			}
 		}
 		if strings.Contains(s.statement, "GLOBAL") {
-			exec(t, db, "SET GLOBAL read_only = 0")
+			Exec(t, db, "SET GLOBAL read_only = 0")
 		}
 	}
 }

@@ -51,7 +51,7 @@ func Failover(t *testing.T, driver string) {
 	for _, share := range []bool{false, true} {
 		logs = append(logs, Database{Dialect: msglog.PostgreSQL, Share: share}.newLog(t, db, numbers, 0))
 	}
-	exec(t, db, logs[0].Schema())
+	Exec(t, db, logs[0].Schema())
 
 	var promised sync.Map // The keys are the IDs that were acknowledged or read.
 	send := func(log *msglog.Log, id string) error {
@@ -93,7 +93,7 @@ func Failover(t *testing.T, driver string) {
 	}
 
 	standby := at("127.0.0.1:" + standbyPort)
-	exec(t, standby, "SELECT pg_promote()")
+	Exec(t, standby, "SELECT pg_promote()")
 	promoted.Store(true)
 	for i, log := range logs {
 		testenv.EventuallySucceeds(t, Timeout, func() error { return send(log, fmt.Sprint("after", i)) })

@@ -118,15 +118,15 @@ func (d Database) hangFanOut(g *gateway, members int) (commit func()) {
 	for i := range inboxes {
 		inboxes[i] = g.room(i)
 	}
-	log, done := d.newLog(g, db, g.numbers, time.Hour), make(chan error, 1)
-	go func() {
+	log := d.newLog(g, db, g.numbers, time.Hour)
+	fanOut := inBackground(func() error {
 		_, err := log.AppendMany(g.ctx, inboxes, "a", nil)
-		done <- err
-	}()
+		return err
+	})
 	// The transaction reads only after its insert.
 	testenv.Eventually(g, Timeout, "the insert", func() bool { return writer.transactions.begun() > 0 && writer.reads.Load() > 0 })
 	return func() {
 		resume()
-		must(g, <-done)
+		must(g, fanOut())
 	}
 }

@@ -89,8 +89,8 @@ func (b *batches) censor() {
 		},
 	}[b.d.Dialect]
 	db, last := b.d.Open(b), len(statements)-1
-	exec(b, db, statements[:last]...)
-	b.Cleanup(func() { exec(b, db, statements[last]) })
+	Exec(b, db, statements[:last]...)
+	b.Cleanup(func() { Exec(b, db, statements[last]) })
 }
 
 func (b *batches) rejectedRow() {
@@ -180,8 +180,8 @@ func (b *batches) lockOrder() {
 	if b.d.Dialect != msglog.PostgreSQL {
 		return
 	}
-	exec(b, b.db, "CREATE SEQUENCE insertions", "ALTER TABLE messages ADD insertion BIGINT DEFAULT nextval('insertions')")
-	defer exec(b, b.db, "ALTER TABLE messages DROP insertion", "DROP SEQUENCE insertions")
+	Exec(b, b.db, "CREATE SEQUENCE insertions", "ALTER TABLE messages ADD insertion BIGINT DEFAULT nextval('insertions')")
+	defer Exec(b, b.db, "ALTER TABLE messages DROP insertion", "DROP SEQUENCE insertions")
 	var calls []*call
 	b.together(b.shared(), 3, func() {
 		calls = []*call{b.startInTurn("c", "3", 1), b.startInTurn("a", "1", 1), b.startInTurn("b", "2", 1)}

@@ -35,6 +35,23 @@ func (d Database) Open(t testing.TB) *sql.DB {
 	return db
 }
 
+// Exec runs statements, and ends the test if one fails.
+func Exec(t testing.TB, db *sql.DB, statements ...string) {
+	t.Helper()
+	for _, statement := range statements {
+		if _, err := db.Exec(statement); err != nil {
+			t.Fatalf("%s: %v", statement, err)
+		}
+	}
+}
+
+// inBackground starts a call, and returns a function that waits for its error.
+func inBackground(call func() error) (result func() error) {
+	done := make(chan error, 1)
+	go func() { done <- call() }()
+	return func() error { return <-done }
+}
+
 // newLog returns a Log on the table that Run has created.
 func (d Database) newLog(t testing.TB, db *sql.DB, numbers msglog.Allocator, grace time.Duration) *msglog.Log {
 	log, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: numbers, Space: "conv", Grace: grace, ShareTransactions: d.Share})
@@ -113,8 +130,5 @@ func (d Database) runCases(t *testing.T, db *sql.DB) {
 func (d Database) recreateTable(t *testing.T, db *sql.DB, columns []string) {
 	const keys = "PRIMARY KEY"
 	schema := strings.Replace(d.newLog(t, db, nil, 0).Schema(), keys, strings.Join(append(columns, keys), ", "), 1)
-	for _, statement := range []string{"DROP TABLE IF EXISTS outbox", "DROP TABLE messages", schema} {
-		_, err := db.Exec(statement)
-		must(t, err)
-	}
+	Exec(t, db, "DROP TABLE IF EXISTS outbox", "DROP TABLE messages", schema)
 }

@@ -42,7 +42,7 @@ func (r room) batch(ids, want string, firsts ...int64) {
 // history inserts messages that were copied from another table.
 func (r room) history(numbers ...int64) {
 	for _, n := range numbers {
-		exec(r, r.db, fmt.Sprintf("INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES ('%s', %d, %[2]d, %d, 'old%[2]d')",
+		Exec(r, r.db, fmt.Sprintf("INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES ('%s', %d, %[2]d, %d, 'old%[2]d')",
 			r.Name(), n, time.Now().Add(-2*time.Minute).UnixMilli()))
 	}
 }
@@ -222,17 +222,16 @@ func (d Database) batchBesideLock(t *testing.T) {
 	must(t, err)
 	_, err = hung.Exec("INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES ('" + b.room("b") + "', 1, 1, 0)")
 	must(t, err)
-	done := make(chan error, 1)
-	go func() {
+	batch := inBackground(func() error {
 		_, err := log.AppendBatch(b.ctx, slices.Concat(b.entries("a", "m", 2), b.entries("b", "m", 2), b.entries("c", "m", 2)))
-		done <- err
-	}()
+		return err
+	})
 	testenv.Eventually(t, Timeout/4, "the other conversations are stored", func() bool {
 		latest, err := log.Latest(b.ctx, []string{b.room("a"), b.room("c")})
 		return err == nil && len(latest) == 2
 	})
 	must(t, hung.Rollback())
-	must(t, <-done)
+	must(t, batch())
 	for _, room := range []string{"a", "b", "c"} {
 		b.hasRows(b.room(room), "1:m0= 2:m1=")
 	}

@@ -55,13 +55,6 @@ func (d Database) runSilences(t *testing.T) {
 	}
 }
 
-// inBackground starts a call, and returns a function that waits for its error.
-func inBackground(call func() error) (result func() error) {
-	done := make(chan error, 1)
-	go func() { done <- call() }()
-	return func() error { return <-done }
-}
-
 func (b *batches) startBatch(log *msglog.Log, room any, n int) (result func() error) {
 	return inBackground(func() error {
 		_, err := log.AppendBatch(b.ctx, b.entries(room, "m", n))
@@ -205,21 +198,30 @@ func (b *batches) manyRetries() {
 	}
 }
 
+// retryHungBatch lets a batch to the conversation "busy" hang at its commit, and repeats it with more messages. It returns
+// once the retry has its numbers.
+func (b *batches) retryHungBatch(log *msglog.Log, hungSize, retrySize int) (finish func()) {
+	release := b.hold(&b.counted.commits, 1)
+	hung := b.startBatch(log, "busy", hungSize)
+	b.awaitHeld(&b.counted.commits, 1)
+	attempt, resume := b.silence("INSERT")
+	retry := b.startBatch(log, "busy", retrySize)
+	b.awaitHeld(attempt, 1)
+	resume()
+	return func() {
+		release()
+		must(b, errors.Join(hung(), retry()))
+	}
+}
+
 // The hung batch and its retry have both slots of the conversation.
 func (b *batches) regroupedRetries() {
 	b.grace = 200 * time.Millisecond
 	b.db.SetMaxOpenConns(4)
 	log := b.log(newNumbers(b.T))
-	release := b.hold(&b.counted.commits, 1)
-	hung := b.startBatch(log, "busy", 2)
-	b.awaitHeld(&b.counted.commits, 1)
-	attempt, resume := b.silence("INSERT")
-	retry := b.startBatch(log, "busy", 3)
-	b.awaitHeld(attempt, 1)
-	resume()
+	finish := b.retryHungBatch(log, 2, 3)
 	b.returns(b.startWith(log, "busy", "later", nil), msglog.Receipt{Seq: 6})
-	release()
-	must(b, errors.Join(hung(), retry()))
+	finish()
 	b.hasMessages("busy", 4)
 }
 
@@ -232,8 +234,8 @@ func (b *batches) textColumns() {
 	must(b, err)
 	var collation string
 	must(b, b.db.QueryRow("SELECT IF(VERSION() LIKE '%MariaDB%', 'utf8mb4_nopad_bin', 'utf8mb4_0900_bin')").Scan(&collation))
-	exec(b, b.db, strings.ReplaceAll(log.Schema(), "VARBINARY(255)", "VARCHAR(255) COLLATE "+collation))
-	defer exec(b, b.db, "DROP TABLE texts")
+	Exec(b, b.db, strings.ReplaceAll(log.Schema(), "VARBINARY(255)", "VARCHAR(255) COLLATE "+collation))
+	defer Exec(b, b.db, "DROP TABLE texts")
 	const room = "café 😀"
 	hung, err := b.db.BeginTx(b.ctx, nil)
 	must(b, err)
@@ -291,20 +293,12 @@ func (b *batches) slowLink() {
 
 // A consumer repeats a small batch that hangs, with the messages that have arrived since.
 func (b *batches) largerRetry() {
-	numbers := newNumbers(b.T)
-	log := b.log(numbers)
-	release := b.hold(&b.counted.commits, 1)
-	hung := b.startBatch(log, "busy", 10)
-	b.awaitHeld(&b.counted.commits, 1)
-	attempt, resume := b.silence("INSERT")
-	retry := b.startBatch(log, "busy", 100)
-	b.awaitHeld(attempt, 1)
-	resume()
+	log := b.log(newNumbers(b.T))
+	finish := b.retryHungBatch(log, 10, 100)
 	later := b.startWith(log, "busy", "later", nil)
 	<-later.done
 	must(b, later.err)
-	release()
-	must(b, errors.Join(hung(), retry()))
+	finish()
 	var want, got []string
 	for _, e := range b.entries("busy", "m", 100) {
 		want = append(want, e.ID)
@@ -362,7 +356,7 @@ func (b *batches) idleLimitIsRestored() {
 	b.grace = time.Minute // No stall of the machine then ends the connection.
 	b.db.SetMaxOpenConns(1)
 	defaults := settings()
-	exec(b, b.db, set)
+	Exec(b, b.db, set)
 	log, own := b.log(newNumbers(b.T)), settings()
 	for range 2 { // The second batch rolls back, and voids its numbers.
 		must(b, b.startBatch(log, "busy", 40)())

@@ -123,7 +123,8 @@ func UpgradedSets(ctx context.Context, a *app.App) ([]answers.Set, error) {
 	return all, checkVersions(all)
 }
 
-// requireMinVersion makes the same check for a change that does not need all Sets.
+// requireMinVersion makes the same check for a change that does not need all Sets. It passes over a Set that does
+// not answer.
 func requireMinVersion(ctx context.Context, a *app.App) error {
 	view, err := allsets.Ask(ctx, a)
 	if err != nil {
