@@ -172,11 +172,15 @@ func (l *Log) checkOnce(ctx context.Context, writes bool) error {
 
 func (l *Log) check(ctx context.Context, writes bool, answered func()) error {
 	selection := "SELECT seq, last_seq, created_ms, message_id, " + l.payload(nil) + " FROM $T WHERE FALSE AND " + l.isVisible()
-	if _, err := l.db.ExecContext(ctx, l.sql(selection)); err != nil {
+	if err := queryRows(ctx, pool{l}, l.sql(selection), nil, func(*sql.Rows) error { return nil }); err != nil {
 		return fmt.Errorf("it needs the columns of Log.Schema, Config.Columns and Config.Visible, and the right to select them: %w", err)
 	}
 	answered()
-	conn, err := l.db.Conn(ctx)
+	conn, unwatch, err := l.connect(ctx, func() {})
+	defer unwatch()
+	if !l.hasOneConnection() {
+		unwatch() // Like a query, the check is then watched only after its caller has left.
+	}
 	if err != nil {
 		return err
 	}

@@ -27,11 +27,13 @@ func (l *Log) hungAfter() time.Duration { return max(l.cfg.Grace, time.Second) }
 // silentAfter is the time after which the Log's own statements of one transaction count as unanswered. It is long, so that
 // a slow database gets no more connections. But if the pool has only one, all other calls are waiting for it.
 func (l *Log) silentAfter() time.Duration {
-	if pool, _ := poolLimit(l.db); pool == 1 {
+	if l.hasOneConnection() {
 		return l.hungAfter()
 	}
 	return l.cfg.Grace + 2*time.Second
 }
+
+func (l *Log) hasOneConnection() bool { return l.appendsMax() == 1 }
 
 // abandonable runs statements outside a transaction, and returns when ctx ends even if the driver does not.
 // The statements then go on, and must no longer use the caller's memory.
@@ -45,12 +47,50 @@ func (l *Log) abandonable(ctx context.Context, statements func() error) error {
 	case err := <-outcome:
 		return err
 	case <-ctx.Done():
-		go func() {
-			defer l.watch(func() {})()
-			<-outcome
-		}()
+		if !l.hasOneConnection() { // That one is watched from the start.
+			go func() {
+				defer l.watch(func() {})()
+				<-outcome
+			}()
+		}
 		return ctx.Err()
 	}
+}
+
+// pool runs queries outside a transaction. It watches a pool's only connection until the rows are closed.
+type pool struct{ *Log }
+
+func (p pool) QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
+	if !p.hasOneConnection() {
+		return p.db.QueryContext(ctx, query, args...)
+	}
+	for first := true; ; first = false {
+		conn, unwatch, err := p.connect(ctx, func() {})
+		if err != nil {
+			unwatch()
+			return nil, err
+		}
+		rows, err := conn.QueryContext(ctx, query, args...)
+		go func() {
+			conn.Close() // It waits for the rows.
+			unwatch()
+		}()
+		if !first || !errors.Is(err, driver.ErrBadConn) { // The connection may have broken while it was idle.
+			return rows, err
+		}
+	}
+}
+
+// connect takes a connection, and watches it. The caller calls unwatch even after an error.
+func (l *Log) connect(ctx context.Context, leave func()) (conn *sql.Conn, unwatch func(), err error) {
+	// A driver may test an idle connection first, and hang there. But the wait for another user's connection does not count.
+	if l.db.Stats().InUse == 0 {
+		unwatch = l.watch(leave)
+	}
+	if conn, err = l.db.Conn(ctx); unwatch == nil {
+		unwatch = l.watch(leave)
+	}
+	return conn, unwatch, err
 }
 
 // transaction is a write transaction on a connection of its own.
@@ -66,6 +106,8 @@ type transaction struct {
 	// idleMax is the idle time after which the server ends the transaction, or 0. On MySQL, the statement restore undoes that.
 	idleMax time.Duration
 	restore string
+	// slowAt is when a transaction with the strict idle limit counts as slow. It is zero for the others.
+	slowAt time.Time
 }
 
 // begin starts a transaction. If its connection is slow to do so, one more competes with it.
@@ -133,19 +175,18 @@ func (l *Log) tryOpen(wanted context.Context) (_ *transaction, err error) {
 	ctx, abort := context.WithCancel(context.WithoutCancel(wanted))
 	// A cancellation closes the connection, so one that is merely slower than its rival gets time to answer.
 	defer context.AfterFunc(wanted, func() { time.AfterFunc(cleanupTimeout, abort) })()
-	t := &transaction{abort: abort, leave: leave, unwatch: func() {}}
+	t := &transaction{abort: abort, leave: leave}
 	defer func() {
 		if err != nil {
 			t.release()
 		}
 	}()
-	if t.conn, err = l.db.Conn(ctx); err != nil {
+	if t.conn, t.unwatch, err = l.connect(ctx, leave); err != nil {
 		return nil, err
 	}
 	if err := wanted.Err(); err != nil {
 		return nil, err
 	}
-	t.unwatch = l.watch(leave)
 	if l.awaitsStandby(ctx, t.conn) {
 		return nil, errStandbyAwaited
 	}
@@ -175,8 +216,14 @@ func (t *transaction) end(failure error) error {
 	}
 	defer time.AfterFunc(cleanupTimeout, t.abort).Stop()
 	_ = t.Rollback() // After an error, the driver closes the connection, which has the same effect.
+	if t.isSlow() {
+		t.discard()
+	}
 	return failure
 }
+
+// discard closes the connection, instead of returning it to the pool.
+func (t *transaction) discard() { _ = t.conn.Raw(func(any) error { return driver.ErrBadConn }) }
 
 func (t *transaction) release() {
 	if t.restore != "" {

@@ -184,7 +184,9 @@ func (d *delivery) writeRuns(ctx context.Context, runs []*run) error {
 		tickets[i] = r.rows()
 	}
 	var callback func(*sql.Tx) error
+	expires := expiryOf(tickets)
 	if d.with != nil {
+		expires = unlimited
 		if err := d.fenceApart(ctx, &tickets[0]); err != nil {
 			return err
 		}
@@ -197,7 +199,7 @@ func (d *delivery) writeRuns(ctx context.Context, runs []*run) error {
 			return nil
 		}
 	}
-	if err := d.write(ctx, stopsWriters(tickets), func(tx *transaction) error { return d.insert(ctx, tx, tickets) }, callback); err != nil {
+	if err := d.write(ctx, expires, func(tx *transaction) error { return d.insert(ctx, tx, tickets) }, callback); err != nil {
 		return err
 	}
 	for _, r := range runs {

@@ -134,6 +134,8 @@ type Log struct {
 	queue   *queue
 	// These are set once the checks in check.go have passed.
 	summariesChecked, fenceChecked *atomic.Bool
+	// lenient is set for lenientPeriod after a slow connection has been given up.
+	lenient *atomic.Bool
 }
 
 var tableName = regexp.MustCompile(`^[A-Za-z_]\w*(\.[A-Za-z_]\w*)?$`)
@@ -158,7 +160,7 @@ func New(db *sql.DB, cfg Config) (*Log, error) {
 		return nil, fmt.Errorf("msglog: %w", err)
 	}
 	cfg.Columns = slices.Clone(cfg.Columns)
-	l := &Log{db: db, cfg: cfg, dialect: d, summariesChecked: new(atomic.Bool), fenceChecked: new(atomic.Bool)}
+	l := &Log{db: db, cfg: cfg, dialect: d, summariesChecked: new(atomic.Bool), fenceChecked: new(atomic.Bool), lenient: new(atomic.Bool)}
 	l.queue = &queue{log: l, held: map[string]int{}}
 	return l, nil
 }
@@ -206,12 +208,14 @@ func (l *Log) sql(query string) string {
 
 // query runs a query and calls scan for each row, but never after it has returned.
 func (l *Log) query(ctx context.Context, q querier, query string, args []any, scan func(*sql.Rows) error) error {
-	if _, ok := q.(*transaction); ok { // Log.write abandons a transaction as a whole.
+	if t, ok := q.(*transaction); ok { // Log.write abandons a transaction as a whole.
+		ctx, cancel := l.queryContext(ctx, t, len(args))
+		defer cancel()
 		return queryRows(ctx, q, l.sql(query), args, scan)
 	}
 	var scanning sync.Mutex
 	err := l.abandonable(ctx, func() error {
-		return queryRows(ctx, q, l.sql(query), args, func(rows *sql.Rows) error {
+		return queryRows(ctx, pool{l}, l.sql(query), args, func(rows *sql.Rows) error {
 			scanning.Lock()
 			defer scanning.Unlock()
 			if err := ctx.Err(); err != nil {

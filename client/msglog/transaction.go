@@ -31,34 +31,35 @@ var errCallbackPanicked = errors.New("the callback has panicked")
 // transaction. The statements wait only briefly for locks; see isLocked. The callback runs in the caller's
 // goroutine, and with the connection's own settings.
 //
-// If expires is set, the server ends the transaction once its connection hangs; see idle.go. A transaction
-// with a callback must not expire, because that may take any time.
+// If a transaction fails after its strict limit (see idle.go), write repeats it once on another connection.
 //
 // write returns when ctx ends. A commit that has begun then goes on; see connection.go.
-func (l *Log) write(ctx context.Context, expires bool, statements func(*transaction) error, callback func(*sql.Tx) error) error {
+func (l *Log) write(ctx context.Context, expires expiry, statements func(*transaction) error, callback func(*sql.Tx) error) error {
 	t, err := l.begin(ctx)
 	if err != nil {
 		return err
 	}
-	if expires {
-		t.idleMax = l.idleLimit(t)
-	}
+	l.limit(t, expires)
 	inserted, called, outcome := make(chan struct{}), make(chan error, 2), make(chan error, 1)
 	go func() {
 		// A cancellation must not return the connection to the pool while its lock wait is shortened.
 		// The transaction therefore follows ctx only after that period.
 		err := l.withShortLockWait(ctx, t, statements, callback != nil)
 		if err == nil && callback != nil {
-			t.unwatch()
-			if l.cfg.Dialect != SQLite {
-				t.leave() // A slow callback keeps no other conversation waiting.
+			// A slow callback keeps no other conversation waiting. If it has the only connection, that needs a replacement.
+			stepsAside := l.transactionsMax() > 1
+			if stepsAside {
+				t.unwatch()
+				t.leave()
 			}
 			close(inserted)
 			select {
 			case err = <-called:
 			case <-ctx.Done(): // The transaction ends even if the callback hangs.
 			}
-			t.unwatch = l.watch(t.leave)
+			if stepsAside {
+				t.unwatch = l.watch(t.leave)
+			}
 		}
 		outcome <- t.end(cmp.Or(err, ctx.Err()))
 	}()
@@ -69,6 +70,11 @@ func (l *Log) write(ctx context.Context, expires bool, statements func(*transact
 			err = callback(t.Tx)
 			called <- err
 		case failure := <-outcome:
+			if failure != nil && t.isSlow() {
+				l.lenient.Store(true)
+				time.AfterFunc(lenientPeriod, func() { l.lenient.Store(false) })
+				return l.write(ctx, ifHung, statements, nil)
+			}
 			return cmp.Or(err, failure)
 		case <-ctx.Done():
 			return cmp.Or(err, ctx.Err())

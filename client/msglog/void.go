@@ -165,7 +165,7 @@ func (l *Log) writeVoids(ctx context.Context, statements func(*transaction) erro
 		return err
 	}
 	defer leave()
-	return l.write(ctx, true, statements, nil)
+	return l.write(ctx, ifSlow, statements, nil)
 }
 
 // failIfLocked spares MySQL 8 its shortest lock wait of a second, during which the void attempts of

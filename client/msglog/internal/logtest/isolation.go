@@ -61,9 +61,6 @@ func (b *batches) voidedNumber() {
 }
 
 func (b *batches) lockedRow() {
-	if b.d.Dialect == msglog.SQLite {
-		return // A hung writer holds its only write lock.
-	}
 	b.shared()
 	hung, err := b.d.Open(b).BeginTx(b.ctx, nil)
 	must(b, err)
@@ -341,9 +338,6 @@ func (b *batches) hangBatches(n int) (calls []*call, release func()) {
 }
 
 func (b *batches) besideHungBatches() {
-	if b.d.Dialect == msglog.SQLite {
-		return // A hung writer holds its only write lock.
-	}
 	hung, release := b.hangBatches(3)
 	b.stored(b.startQuiet(20)...)
 	release()
@@ -351,9 +345,6 @@ func (b *batches) besideHungBatches() {
 }
 
 func (b *batches) besideHungBeginning() {
-	if b.d.Dialect == msglog.SQLite {
-		return // A hung writer holds its only write lock.
-	}
 	b.grace = time.Second
 	b.shared()
 	release := b.hold(&b.counted.begins, 1)
@@ -365,9 +356,6 @@ func (b *batches) besideHungBeginning() {
 
 // Two deliveries hang at their beginnings, and so do their rivals. They must give up their turns.
 func (b *batches) oneRival() {
-	if b.d.Dialect == msglog.SQLite {
-		return // It has one write transaction at a time.
-	}
 	b.grace = time.Second
 	b.shared()
 	release := b.hold(&b.counted.begins, math.MaxInt)
@@ -387,19 +375,19 @@ func (b *batches) oneRival() {
 }
 
 func (b *batches) slowCommit() {
-	hung, release := b.hangBatches(1)
+	b.grace = 4 * time.Second // A rival would begin after a fifth of it.
+	release := b.hold(&b.counted.commits, 1)
+	slow := b.start("slow", "a", 1)
+	b.awaitHeld(&b.counted.commits, 1)
 	before := b.counted.transactions.begun()
-	notify.Pause(b.ctx, 500*time.Millisecond)
+	notify.Pause(b.ctx, b.grace/3)
 	release()
-	b.stored(hung...)
+	b.stored(slow)
 	b.tookTransactions(before)
 }
 
 // While a conversation's delivery waits, its later calls stay in the queue.
 func (b *batches) blockedRoom() {
-	if b.d.Dialect == msglog.SQLite {
-		return // A hung writer holds its only write lock.
-	}
 	b.grace = 10 * time.Second
 	b.shared()
 	release := b.hold(&b.counted.commits, 2)
@@ -419,9 +407,6 @@ func (b *batches) blockedRoom() {
 
 // The connection that seemed to hang becomes ready while the other one is writing the rows.
 func (b *batches) slowBeginning() {
-	if b.d.Dialect == msglog.SQLite {
-		return // It has one write transaction at a time.
-	}
 	b.grace = time.Second
 	b.shared()
 	begin, commit := b.hold(&b.counted.begins, 1), b.hold(&b.counted.commits, 1)
@@ -435,9 +420,6 @@ func (b *batches) slowBeginning() {
 
 // Every connection of the pool hangs at its commit for good.
 func (b *batches) silentPool() {
-	if b.d.Dialect == msglog.SQLite {
-		return // It has no server.
-	}
 	b.db.SetMaxOpenConns(2)
 	hung, release := b.hangBatches(2)
 	b.returns(b.start("hung0", "b", 2), msglog.Receipt{Seq: 2})
@@ -452,9 +434,6 @@ func (b *batches) silentPool() {
 
 // A query is already waiting for the pool when its only connection counts as silent, and no other call follows.
 func (b *batches) waiterGetsReplacement() {
-	if b.d.Dialect == msglog.SQLite {
-		return // It has no server.
-	}
 	b.db.SetMaxOpenConns(1)
 	hung, release := b.hangBatches(1)
 	ctx, cancel := context.WithTimeout(b.ctx, 30*time.Second)
@@ -468,9 +447,6 @@ func (b *batches) waiterGetsReplacement() {
 
 // The pool has no limit of its own, and the calls were admitted to share.
 func (b *batches) replaysAreLimited() {
-	if b.d.Dialect == msglog.SQLite {
-		return // It has one write transaction at a time.
-	}
 	const appendsMax = 64
 	log := b.log(allocFunc(func(context.Context, client.Request) (client.Result, error) {
 		return client.Result{First: 1, Count: 1, Replayed: true}, nil
@@ -491,9 +467,6 @@ func (b *batches) replaysAreLimited() {
 
 // The pool has no limit of its own.
 func (b *batches) hungBatchesAreLimited() {
-	if b.d.Dialect == msglog.SQLite {
-		return // A hung writer holds its only write lock.
-	}
 	const appendsMax = 64
 	b.d.Share = false // Each call then has a transaction, and a long grace period lets none count as silent.
 	b.shared()

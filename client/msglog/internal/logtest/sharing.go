@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -19,7 +20,7 @@ import (
 )
 
 func (d Database) runBatches(t *testing.T) {
-	for name, test := range map[string]func(*batches){
+	tests := map[string]func(*batches){
 		"appends take few transactions":              (*batches).fewTransactions,
 		"batches of any size take few texts":         (*batches).fewTexts,
 		"a backlog waits without numbers":            (*batches).backlog,
@@ -30,7 +31,6 @@ func (d Database) runBatches(t *testing.T) {
 		"a conflict harms no other":                  (*batches).conflict,
 		"a doubled ID harms no other":                (*batches).doubledID,
 		"a voided number harms no other":             (*batches).voidedNumber,
-		"a locked row harms no other":                (*batches).lockedRow,
 		"a trigger's rejection harms no other":       (*batches).rejectedRow,
 		"late keys stay together":                    (*batches).allKeysLate,
 		"a slow key delays no other for long":        (*batches).slowKey,
@@ -38,8 +38,6 @@ func (d Database) runBatches(t *testing.T) {
 		"a writer waits for the range below":         (*batches).rangeBelow,
 		"rows are inserted in one order":             (*batches).lockOrder,
 		"a slow commit starts no other transaction":  (*batches).slowCommit,
-		"a hung beginning costs one more connection": (*batches).oneRival,
-		"a blocked room takes no more numbers":       (*batches).blockedRoom,
 		"no part of a refused conversation is kept":  (*batches).refusedConversation,
 		"a void below the floor admits no number":    (*batches).voidBelowTheFloor,
 		"long gaps are fenced":                       (*batches).longGaps,
@@ -49,15 +47,23 @@ func (d Database) runBatches(t *testing.T) {
 		"a cancelled call is left out of the repeat": (*batches).cancelledBeforeRepeat,
 		"a waiting batch is cancelled":               (*batches).cancelledWhileWaiting,
 		"all calls are cancelled":                    (*batches).allCancelled,
-		"appends continue beside hung batches":       (*batches).besideHungBatches,
-		"appends continue beside a hung beginning":   (*batches).besideHungBeginning,
-		"silent connections are replaced":            (*batches).silentPool,
-		"a waiting query gets the replacement":       (*batches).waiterGetsReplacement,
-		"replayed calls take a limited number":       (*batches).replaysAreLimited,
-		"a slow beginning writes nothing twice":      (*batches).slowBeginning,
-		"hung batches take a limited number":         (*batches).hungBatchesAreLimited,
 		"a commit's reply is lost":                   (*batches).lostReply,
-	} {
+	}
+	if d.Dialect != msglog.SQLite { // It has no server, and one write transaction at a time.
+		maps.Copy(tests, map[string]func(*batches){
+			"a locked row harms no other":                (*batches).lockedRow,
+			"appends continue beside hung batches":       (*batches).besideHungBatches,
+			"appends continue beside a hung beginning":   (*batches).besideHungBeginning,
+			"a hung beginning costs one more connection": (*batches).oneRival,
+			"a blocked room takes no more numbers":       (*batches).blockedRoom,
+			"a slow beginning writes nothing twice":      (*batches).slowBeginning,
+			"silent connections are replaced":            (*batches).silentPool,
+			"a waiting query gets the replacement":       (*batches).waiterGetsReplacement,
+			"replayed calls take a limited number":       (*batches).replaysAreLimited,
+			"hung batches take a limited number":         (*batches).hungBatchesAreLimited,
+		})
+	}
+	for name, test := range tests {
 		t.Run(name, func(t *testing.T) { test(d.startBatches(t)) })
 	}
 	t.Run("a batch keeps each body", d.SharedBodies)

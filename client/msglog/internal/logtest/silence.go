@@ -38,7 +38,6 @@ func (d Database) runSilences(t *testing.T) {
 		"retries with new numbers stop no room":       (*batches).regroupedRetries,
 		"text columns lock no other row":              (*batches).textColumns,
 		"a larger retry stops no room":                (*batches).largerRetry,
-		"a small batch keeps its numbers":             (*batches).slowSmallBatch,
 		"a callback after a gap may be slow":          (*batches).slowCallbackAfterGap,
 		"the connection keeps its idle limit":         (*batches).idleLimitIsRestored,
 		"a call returns from any statement":           (*batches).callsReturn,
@@ -198,11 +197,14 @@ func (b *batches) manyRetries() {
 	}
 }
 
-// retryHungBatch lets a batch to the conversation "busy" hang at its commit, and repeats it with more messages. It returns
-// once the retry has its numbers.
-func (b *batches) retryHungBatch(log *msglog.Log, hungSize, retrySize int) (finish func()) {
+// retryHungCallback lets an AppendWith, which never expires, hang in the conversation "busy". It repeats the message in a
+// batch, and returns once that has its numbers.
+func (b *batches) retryHungCallback(log *msglog.Log, retrySize int) (finish func()) {
 	release := b.hold(&b.counted.commits, 1)
-	hung := b.startBatch(log, "busy", hungSize)
+	hung := inBackground(func() error {
+		_, err := log.AppendWith(b.ctx, b.room("busy"), "m0", nil, func(*sql.Tx, int64) error { return nil })
+		return err
+	})
 	b.awaitHeld(&b.counted.commits, 1)
 	attempt, resume := b.silence("INSERT")
 	retry := b.startBatch(log, "busy", retrySize)
@@ -214,13 +216,13 @@ func (b *batches) retryHungBatch(log *msglog.Log, hungSize, retrySize int) (fini
 	}
 }
 
-// The hung batch and its retry have both slots of the conversation.
+// The hung message and its retry have both slots of the conversation.
 func (b *batches) regroupedRetries() {
 	b.grace = 200 * time.Millisecond
 	b.db.SetMaxOpenConns(4)
 	log := b.log(newNumbers(b.T))
-	finish := b.retryHungBatch(log, 2, 3)
-	b.returns(b.startWith(log, "busy", "later", nil), msglog.Receipt{Seq: 6})
+	finish := b.retryHungCallback(log, 3)
+	b.returns(b.startWith(log, "busy", "later", nil), msglog.Receipt{Seq: 5})
 	finish()
 	b.hasMessages("busy", 4)
 }
@@ -280,7 +282,7 @@ func (b *batches) slowLink() {
 	log := b.log(newNumbers(b.T))
 	begin := b.hold(&b.counted.begins, math.MaxInt)
 	check, resume := b.silence("SELECT created_ms")
-	slow := b.startBatch(log, "far", 16)
+	slow := b.startBatch(log, "far", 15)
 	b.awaitHeld(&b.counted.begins, 1)
 	notify.Pause(b.ctx, beyondIdleLimit)
 	begin()
@@ -291,10 +293,10 @@ func (b *batches) slowLink() {
 	b.tookTransactions(1)
 }
 
-// A consumer repeats a small batch that hangs, with the messages that have arrived since.
+// A consumer repeats a message that hangs, with those that have arrived since.
 func (b *batches) largerRetry() {
 	log := b.log(newNumbers(b.T))
-	finish := b.retryHungBatch(log, 10, 100)
+	finish := b.retryHungCallback(log, 100)
 	later := b.startWith(log, "busy", "later", nil)
 	<-later.done
 	must(b, later.err)
@@ -311,25 +313,6 @@ func (b *batches) largerRetry() {
 	}
 	if err != nil || len(page.Messages) != 101 || fmt.Sprint(got) != fmt.Sprint(want) {
 		b.Errorf("got %s, %v", labels(page), err)
-	}
-}
-
-func (b *batches) slowSmallBatch() {
-	log := b.log(newNumbers(b.T))
-	release := b.hold(&b.counted.commits, 1)
-	slow := b.startBatch(log, "busy", 15)
-	b.awaitHeld(&b.counted.commits, 1)
-	b.returns(b.startWith(log, "busy", "later", nil), msglog.Receipt{Seq: 16})
-	var page msglog.Page
-	read := inBackground(func() (err error) {
-		page, err = log.Read(b.ctx, b.room("busy"), 0, 100)
-		return err
-	})
-	notify.Pause(b.ctx, beyondIdleLimit)
-	release()
-	must(b, errors.Join(slow(), read()))
-	if len(page.Messages) != 16 || page.Cursor != 16 {
-		b.Errorf("the reader got %s", labels(page))
 	}
 }
 
