@@ -73,7 +73,7 @@ func (l *Log) write(ctx context.Context, expires expiry, statements func(*transa
 			if failure != nil && t.isSlow() {
 				l.lenient.Store(true)
 				time.AfterFunc(lenientPeriod, func() { l.lenient.Store(false) })
-				return l.write(ctx, ifHung, statements, nil)
+				return l.write(ctx, ifHung, statements, callback)
 			}
 			return cmp.Or(err, failure)
 		case <-ctx.Done():
