@@ -106,8 +106,8 @@ type transaction struct {
 	// idleMax is the idle time after which the server ends the transaction, or 0. On MySQL, the statement restore undoes that.
 	idleMax time.Duration
 	restore string
-	// slowAt is when a transaction with the strict idle limit counts as slow. It is zero for the others.
-	slowAt time.Time
+	// expires is the earliest time at which idleMax can end the transaction. It is zero if that cannot have happened.
+	expires time.Time
 }
 
 // begin starts a transaction. If its connection is slow to do so, one more competes with it.
@@ -215,15 +215,11 @@ func (t *transaction) end(failure error) error {
 		return t.Commit()
 	}
 	defer time.AfterFunc(cleanupTimeout, t.abort).Stop()
-	_ = t.Rollback() // After an error, the driver closes the connection, which has the same effect.
-	if t.isSlow() {
-		t.discard()
+	if t.Rollback() == nil { // After an error, the driver closes the connection, which has the same effect.
+		t.expires = time.Time{}
 	}
 	return failure
 }
-
-// discard closes the connection, instead of returning it to the pool.
-func (t *transaction) discard() { _ = t.conn.Raw(func(any) error { return driver.ErrBadConn }) }
 
 func (t *transaction) release() {
 	if t.restore != "" {

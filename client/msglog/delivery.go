@@ -184,9 +184,9 @@ func (d *delivery) writeRuns(ctx context.Context, runs []*run) error {
 		tickets[i] = r.rows()
 	}
 	var callback func(*sql.Tx) error
-	expires := expiryOf(tickets)
+	idleMax := d.idleLimit(tickets)
 	if d.with != nil {
-		expires = unlimited
+		idleMax = 0
 		if err := d.fenceApart(ctx, &tickets[0]); err != nil {
 			return err
 		}
@@ -199,7 +199,7 @@ func (d *delivery) writeRuns(ctx context.Context, runs []*run) error {
 			return nil
 		}
 	}
-	if err := d.write(ctx, expires, func(tx *transaction) error { return d.insert(ctx, tx, tickets) }, callback); err != nil {
+	if err := d.write(ctx, idleMax, func(tx *transaction) error { return d.insert(ctx, tx, tickets) }, callback); err != nil {
 		return err
 	}
 	for _, r := range runs {
@@ -224,7 +224,7 @@ func (d *delivery) diagnose(ctx context.Context, runs []*run, locked bool) (expl
 	}
 	// The order of the two queries matters. A concurrent call with the same message ID may have taken a number.
 	// Because the numbers are read first, the query for the IDs is then sure to find that call's message.
-	neighbors, err := d.neighborsOf(ctx, d.db, ends)
+	neighbors, err := d.neighborsOf(ctx, pool{d.Log}, ends)
 	if err != nil {
 		return false, false
 	}

@@ -1,38 +1,36 @@
 package msglog
 
 import (
+	"cmp"
 	"context"
+	"database/sql/driver"
 	"fmt"
+	"sync/atomic"
 	"time"
 )
 
 // This file ends a transaction whose connection hangs or is slow, because its locks could stop other appends.
+//
+// A writer can pass fewer than fenceWidth absent numbers, and must void a longer gap, which fails on a locked row. Nor can it
+// use a number whose void is locked. Voids, and many rows of one conversation, therefore get the strict idle limit. Writers
+// can pass a few messages, but the batches that repeat one hold new numbers while they wait, so those get the hang limit.
+// Callbacks and purges may take any time.
 
-// expiry is when a transaction is ended.
-type expiry int
+// strictLimit allows for the three round trips that may follow an insert. The server counts each as idle time.
+func (l *Log) strictLimit() time.Duration { return l.hungAfter() / 3 }
 
-const (
-	// unlimited is for callbacks and purges, which may take any time.
-	unlimited expiry = iota
-	// ifHung is for a few messages. Writers can pass them, but the batches that repeat one hold new numbers while they wait.
-	ifHung
-	// ifSlow is for voids, and for many rows of one conversation. A writer can pass fewer than fenceWidth absent numbers,
-	// and must void a longer gap, which fails on a locked row. Nor can it use a number whose void is locked.
-	ifSlow
-)
-
-// expiryOf returns the expiry of a transaction for the tickets. Two shared deliveries of one process may be slow together.
-func expiryOf(tickets []ticket) expiry {
+// idleLimit returns the limit of a transaction for the tickets. Two shared deliveries of one process may be slow together.
+func (l *Log) idleLimit(tickets []ticket) time.Duration {
 	var rows int64
 	for i, t := range tickets {
 		if i > 0 && t.conversation != tickets[i-1].conversation {
 			rows = 0
 		}
 		if rows += t.last - t.seq + 1; rows >= fenceWidth/2 || t.voidGap {
-			return ifSlow
+			return l.strictLimit()
 		}
 	}
-	return ifHung
+	return l.hungAfter()
 }
 
 // fenceApart voids a long gap below the number of a callback's message in a transaction of its own. The callback's
@@ -44,33 +42,32 @@ func (l *Log) fenceApart(ctx context.Context, t *ticket) error {
 		return nil
 	}
 	// An append does not queue behind the readers' voids.
-	return l.write(ctx, ifSlow, l.voidStatements(ctx, []span{{position{t.conversation, t.below + 1}, t.seq - 1}}), nil)
+	return l.write(ctx, l.strictLimit(), l.voidStatements(ctx, []span{{position{t.conversation, t.below + 1}, t.seq - 1}}), nil)
 }
 
-// lenientPeriod is how long a Log takes slow connections for normal after it has given one up. If the
-// whole link or the server is slow, strict limits would otherwise end every attempt.
-const lenientPeriod = time.Minute
+// pace is what a Log has seen of its link's speed. If the whole link or the server is slow, fixed limits would end every attempt.
+type pace struct {
+	// roundTrip is that of the latest transaction with a limit.
+	roundTrip atomic.Int64
+	// expired is when a limit last ended a transaction.
+	expired atomic.Pointer[time.Time]
+}
 
-// limit sets the limits of a transaction that has just begun. The server counts each round trip as idle time. The usual
-// limit therefore grows on a slow link, and the strict one allows for the three round trips that may follow an insert.
-func (l *Log) limit(t *transaction, expires expiry) {
-	switch {
-	case expires == unlimited || l.cfg.Dialect == SQLite:
-	case expires == ifSlow && !l.lenient.Load():
-		t.idleMax = min(l.hungAfter()/3, time.Hour)
-		t.slowAt = time.Now().Add(t.idleMax)
-	default:
-		t.idleMax = min(max(l.hungAfter(), 3*t.roundTrip), time.Hour)
+// limit sets the idle limit of a transaction that has just begun. It is three times as long for a minute after one has expired.
+// It also allows for a slow BEGIN, unless the previous one was quick, because then only this connection is slow.
+func (p *pace) limit(t *transaction, idleMax time.Duration) {
+	if expired := p.expired.Load(); expired != nil && time.Since(*expired) < time.Minute {
+		idleMax *= 3
 	}
+	previous := cmp.Or(time.Duration(p.roundTrip.Swap(int64(t.roundTrip))), t.roundTrip)
+	t.idleMax = min(max(idleMax, 3*min(previous, t.roundTrip)), time.Hour)
+	t.expires = time.Now().Add(t.idleMax)
 }
 
-// isSlow reports whether a failure may be due to the strict limit, or to a connection that should not be used again.
-func (t *transaction) isSlow() bool { return !t.slowAt.IsZero() && time.Now().After(t.slowAt) }
-
-// queryContext applies the strict limit to a query on MySQL, whose idle limit counts only whole seconds. The driver
+// queryContext applies the strict limit to a query on MySQL, whose server counts only whole seconds. The driver
 // then closes the connection. The server's work counts too, so a long list of arguments gets more time.
 func (l *Log) queryContext(ctx context.Context, t *transaction, args int) (context.Context, context.CancelFunc) {
-	if l.cfg.Dialect != MySQL || t.slowAt.IsZero() {
+	if l.cfg.Dialect != MySQL || t.idleMax == 0 || t.idleMax >= 2*l.strictLimit() {
 		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, t.idleMax+time.Duration(args)*time.Millisecond)
@@ -106,6 +103,6 @@ func (t *transaction) restoreSettings() {
 	ctx, cancel := context.WithTimeout(context.Background(), min(max(t.idleMax, time.Second), restoreTimeout))
 	defer cancel()
 	if _, err := t.conn.ExecContext(ctx, t.restore); err != nil {
-		t.discard()
+		_ = t.conn.Raw(func(any) error { return driver.ErrBadConn })
 	}
 }

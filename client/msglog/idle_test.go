@@ -7,26 +7,21 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
-func TestLimitsOfATransaction(t *testing.T) {
-	for _, c := range []struct {
-		dialect         Dialect
-		expires         expiry
-		lenient, strict bool
-		roundTrip, idle time.Duration
-	}{
-		{dialect: PostgreSQL, expires: unlimited},
-		{dialect: SQLite, expires: ifSlow},
-		{dialect: PostgreSQL, expires: ifHung, idle: 3 * time.Second},
-		{dialect: PostgreSQL, expires: ifHung, roundTrip: 2 * time.Second, idle: 6 * time.Second},
-		{dialect: PostgreSQL, expires: ifSlow, roundTrip: 2 * time.Second, idle: time.Second, strict: true},
-		{dialect: PostgreSQL, expires: ifSlow, roundTrip: 2 * time.Second, lenient: true, idle: 6 * time.Second},
+func TestIdleLimitAdaptsToTheLinkButNotToOneConnection(t *testing.T) {
+	const s = time.Second
+	var p pace
+	for i, step := range []struct{ expiredAgo, roundTrip, want time.Duration }{
+		{time.Hour, 2 * s, 6 * s}, // The first transaction has none to compare with.
+		{time.Hour, 2 * s, 6 * s},
+		{time.Hour, 1, s},
+		{time.Hour, 2 * s, s},
+		{0, 1, 3 * s},
+		{time.Minute, 1, s},
 	} {
-		log, err := New(nil, Config{Dialect: c.dialect, Grace: 3 * time.Second})
-		testenv.Must(t, err)
-		log.lenient.Store(c.lenient)
-		tx := &transaction{roundTrip: c.roundTrip}
-		if log.limit(tx, c.expires); tx.idleMax != c.idle || tx.slowAt.IsZero() == c.strict {
-			t.Errorf("%+v: got %+v", c, tx)
+		p.expired.Store(new(time.Now().Add(-step.expiredAgo)))
+		tx := &transaction{roundTrip: step.roundTrip}
+		if p.limit(tx, s); tx.idleMax != step.want {
+			t.Errorf("step %d: got %v, want %v", i, tx.idleMax, step.want)
 		}
 	}
 }
@@ -35,9 +30,8 @@ func TestLimitsOfATransaction(t *testing.T) {
 func TestLongQueryGetsMoreThanTheStrictLimit(t *testing.T) {
 	log, err := New(nil, Config{Dialect: MySQL})
 	testenv.Must(t, err)
-	tx, start := new(transaction), time.Now()
-	log.limit(tx, ifSlow)
-	ctx, cancel := log.queryContext(t.Context(), tx, 4000)
+	start := time.Now()
+	ctx, cancel := log.queryContext(t.Context(), &transaction{idleMax: log.strictLimit()}, 4000)
 	defer cancel()
 	if deadline, _ := ctx.Deadline(); deadline.Sub(start) < 4*time.Second {
 		t.Errorf("the query gets %v", deadline.Sub(start))

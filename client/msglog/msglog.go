@@ -132,10 +132,9 @@ type Log struct {
 	cfg     Config
 	dialect *dialect
 	queue   *queue
+	pace    *pace
 	// These are set once the checks in check.go have passed.
 	summariesChecked, fenceChecked *atomic.Bool
-	// lenient is set for lenientPeriod after a slow connection has been given up.
-	lenient *atomic.Bool
 }
 
 var tableName = regexp.MustCompile(`^[A-Za-z_]\w*(\.[A-Za-z_]\w*)?$`)
@@ -160,7 +159,7 @@ func New(db *sql.DB, cfg Config) (*Log, error) {
 		return nil, fmt.Errorf("msglog: %w", err)
 	}
 	cfg.Columns = slices.Clone(cfg.Columns)
-	l := &Log{db: db, cfg: cfg, dialect: d, summariesChecked: new(atomic.Bool), fenceChecked: new(atomic.Bool), lenient: new(atomic.Bool)}
+	l := &Log{db: db, cfg: cfg, dialect: d, summariesChecked: new(atomic.Bool), fenceChecked: new(atomic.Bool), pace: new(pace)}
 	l.queue = &queue{log: l, held: map[string]int{}}
 	return l, nil
 }
@@ -215,7 +214,7 @@ func (l *Log) query(ctx context.Context, q querier, query string, args []any, sc
 	}
 	var scanning sync.Mutex
 	err := l.abandonable(ctx, func() error {
-		return queryRows(ctx, pool{l}, l.sql(query), args, func(rows *sql.Rows) error {
+		return queryRows(ctx, q, l.sql(query), args, func(rows *sql.Rows) error {
 			scanning.Lock()
 			defer scanning.Unlock()
 			if err := ctx.Err(); err != nil {

@@ -24,7 +24,7 @@ func (l *Log) purge(ctx context.Context, conversation string, through int64) (er
 			return err
 		}
 	}
-	covers, err := l.covered(ctx, l.db, position{conversation, min(through, page.Cursor)})
+	covers, err := l.covered(ctx, pool{l}, position{conversation, min(through, page.Cursor)})
 	floor := covers[0].last
 	if err != nil || floor == 0 {
 		return err
@@ -39,5 +39,5 @@ func (l *Log) purge(ctx context.Context, conversation string, through int64) (er
 		_, err := tx.ExecContext(ctx, l.sql("DELETE FROM $T WHERE conversation = ? AND seq > 0 AND seq <= ?"), conversation, floor)
 		return err
 	}
-	return l.retry(ctx, func() error { return l.write(ctx, unlimited, statements, nil) })
+	return l.retry(ctx, func() error { return l.write(ctx, 0, statements, nil) })
 }

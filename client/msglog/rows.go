@@ -169,7 +169,7 @@ func (l *Log) findStored(ctx context.Context, messages []addressed) ([]Receipt, 
 	receipts := make([]Receipt, len(messages))
 	for first := 0; first < len(messages); first += listMax {
 		query, args := l.selectionByIDs(messages[first:min(first+listMax, len(messages))])
-		err := l.query(ctx, l.db, query, args, func(rows *sql.Rows) error {
+		err := l.query(ctx, pool{l}, query, args, func(rows *sql.Rows) error {
 			var i int
 			var seq int64
 			var stored sql.RawBytes

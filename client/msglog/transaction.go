@@ -31,35 +31,33 @@ var errCallbackPanicked = errors.New("the callback has panicked")
 // transaction. The statements wait only briefly for locks; see isLocked. The callback runs in the caller's
 // goroutine, and with the connection's own settings.
 //
-// If a transaction fails after its strict limit (see idle.go), write repeats it once on another connection.
+// Unless idleMax is 0, it limits the idle time; see idle.go. If that ends the transaction, write repeats it with a longer limit.
 //
 // write returns when ctx ends. A commit that has begun then goes on; see connection.go.
-func (l *Log) write(ctx context.Context, expires expiry, statements func(*transaction) error, callback func(*sql.Tx) error) error {
+func (l *Log) write(ctx context.Context, idleMax time.Duration, statements func(*transaction) error, callback func(*sql.Tx) error) error {
 	t, err := l.begin(ctx)
 	if err != nil {
 		return err
 	}
-	l.limit(t, expires)
+	if idleMax > 0 && l.cfg.Dialect != SQLite {
+		l.pace.limit(t, idleMax)
+	}
 	inserted, called, outcome := make(chan struct{}), make(chan error, 2), make(chan error, 1)
 	go func() {
 		// A cancellation must not return the connection to the pool while its lock wait is shortened.
 		// The transaction therefore follows ctx only after that period.
 		err := l.withShortLockWait(ctx, t, statements, callback != nil)
 		if err == nil && callback != nil {
-			// A slow callback keeps no other conversation waiting. If it has the only connection, that needs a replacement.
-			stepsAside := l.transactionsMax() > 1
-			if stepsAside {
-				t.unwatch()
-				t.leave()
+			t.unwatch()
+			if l.cfg.Dialect != SQLite {
+				t.leave() // A slow callback keeps no other conversation waiting.
 			}
 			close(inserted)
 			select {
 			case err = <-called:
 			case <-ctx.Done(): // The transaction ends even if the callback hangs.
 			}
-			if stepsAside {
-				t.unwatch = l.watch(t.leave)
-			}
+			t.unwatch = l.watch(t.leave)
 		}
 		outcome <- t.end(cmp.Or(err, ctx.Err()))
 	}()
@@ -70,10 +68,9 @@ func (l *Log) write(ctx context.Context, expires expiry, statements func(*transa
 			err = callback(t.Tx)
 			called <- err
 		case failure := <-outcome:
-			if failure != nil && t.isSlow() {
-				l.lenient.Store(true)
-				time.AfterFunc(lenientPeriod, func() { l.lenient.Store(false) })
-				return l.write(ctx, ifHung, statements, callback)
+			if now := time.Now(); failure != nil && ctx.Err() == nil && !t.expires.IsZero() && now.After(t.expires) {
+				l.pace.expired.Store(&now)
+				return l.write(ctx, t.idleMax, statements, callback)
 			}
 			return cmp.Or(err, failure)
 		case <-ctx.Done():

@@ -107,7 +107,7 @@ func (l *Log) voidUnused(ctx context.Context, unused []ticket) {
 	// The range below may be about to commit, so the first attempt takes the numbers that have to wait too.
 	waits := true
 	_ = l.retry(ctx, func() error {
-		found, err := l.neighborsOf(ctx, l.db, ends)
+		found, err := l.neighborsOf(ctx, pool{l}, ends)
 		if err != nil {
 			return err
 		}
@@ -165,7 +165,7 @@ func (l *Log) writeVoids(ctx context.Context, statements func(*transaction) erro
 		return err
 	}
 	defer leave()
-	return l.write(ctx, ifSlow, statements, nil)
+	return l.write(ctx, l.strictLimit(), statements, nil)
 }
 
 // failIfLocked spares MySQL 8 its shortest lock wait of a second, during which the void attempts of

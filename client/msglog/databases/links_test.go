@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"net"
 	"regexp"
@@ -189,7 +190,8 @@ func TestOneSlowOrHungConnectionBlocksNoOtherAppend(t *testing.T) {
 		}{
 			"a slow link costs one connection":            {8, longGrace, (*link).slowEverywhere},
 			"a slow void is repeated":                     {8, longGrace, (*link).slowVoid},
-			"a slow connection is closed after a failure": {8, longGrace, (*link).slowFailure},
+			"a slow failure keeps its connection":         {8, longGrace, (*link).slowFailure},
+			"a repeat gets a longer limit":                {8, time.Second, (*link).slowerThanTheHangLimit},
 			"a hung message frees its retries":            {4, time.Second, (*link).hungMessage},
 			"a shorter idle limit of the session is kept": {4, time.Hour, (*link).ownIdleLimit},
 			"the only connection is replaced":             {1, time.Second, (*link).hungOnlyConnection},
@@ -220,7 +222,7 @@ func (l *link) slowVoid() {
 	l.hasGivenUp(1)
 }
 
-// The insert fails on a duplicate, before any limit applies.
+// The insert fails on a duplicate after the strict limit. That is no reason to be lenient with the next batch.
 func (l *link) slowFailure() {
 	l.stores(entries("room", 1))
 	var delayed atomic.Bool
@@ -231,7 +233,16 @@ func (l *link) slowFailure() {
 	}))
 	_, err := l.log.AppendBatch(l.ctx, entries("room", 16))
 	must(l, err)
+	l.hasGivenUp(0)
+	l.slowDown(checkAfterInsert)
+	l.stores(entries("later", 16))
 	l.hasGivenUp(1)
+}
+
+// BEGIN is quick, so nothing but the failures tells that the link needs more than the hang limit.
+func (l *link) slowerThanTheHangLimit() {
+	l.slowDown(checkAfterInsert)
+	l.stores(entries("many", 16))
 }
 
 // More batches repeat the message than its conversation has slots.
@@ -279,13 +290,6 @@ func (l *link) hungOnlyConnection() {
 		})
 	}
 	beside("read", "SELECT", l.read)
-	beside("callback", "SELECT 77", func() error {
-		_, err := l.log.AppendWith(l.ctx, "other", "a", nil, func(tx *sql.Tx, _ int64) error {
-			_, err := tx.Exec("SELECT 77")
-			return err
-		})
-		return err
-	})
 	l.renewLog()
 	beside("check", "SELECT '', 0, 0, 0", l.read)
 	if l.cfg.Dialect == msglog.PostgreSQL {
@@ -309,17 +313,23 @@ func (l *link) abandonedOnlyConnection() {
 	}
 }
 
+// The application uses the connection for longer than the hang limit, first itself and then in a callback.
 func (l *link) borrowedOnlyConnection() {
+	results := make(chan error, 1)
+	keep := func(*sql.Tx, int64) error {
+		go func() { results <- l.read() }()
+		notify.Pause(l.ctx, 1500*time.Millisecond)
+		if len(results) > 0 {
+			return errors.New("a read has passed the pool's limit")
+		}
+		return nil
+	}
 	conn, err := l.db.Conn(l.ctx)
 	must(l, err)
-	results := make(chan error, 1)
-	go func() { results <- l.read() }()
-	notify.Pause(l.ctx, 1500*time.Millisecond)
-	if len(results) > 0 {
-		l.Error("a read has passed the pool's limit")
-	}
-	conn.Close()
-	must(l, <-results)
+	must(l, errors.Join(keep(nil, 0), conn.Close(), <-results))
+	testenv.Eventually(l, testTimeout, "the pool is idle", func() bool { return l.db.Stats().InUse == 0 })
+	_, err = l.log.AppendWith(l.ctx, "room", "a", nil, keep)
+	must(l, errors.Join(err, <-results))
 }
 
 func (l *link) brokenOnlyConnection() {
