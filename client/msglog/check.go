@@ -177,8 +177,11 @@ func (l *Log) check(ctx context.Context, writes bool, answered func()) error {
 	}
 	answered()
 	conn, unwatch, err := l.connect(ctx, func() {})
-	defer unwatch()
-	if !l.hasOneConnection() {
+	defer func() { unwatch() }()
+	if l.hasOneConnection() {
+		forOthers := answered
+		answered = func() { forOthers(); unwatch(); unwatch = l.watch(func() {}) }
+	} else {
 		unwatch() // Like a query, the check is then watched only after its caller has left.
 	}
 	if err != nil {

@@ -84,7 +84,7 @@ func (p pool) QueryContext(ctx context.Context, query string, args ...any) (*sql
 // connect takes a connection, and watches it. The caller calls unwatch even after an error.
 func (l *Log) connect(ctx context.Context, leave func()) (conn *sql.Conn, unwatch func(), err error) {
 	// A driver may test an idle connection first, and hang there. But the wait for another user's connection does not count.
-	if l.db.Stats().InUse == 0 {
+	if _, silent := poolLimit(l.db); l.db.Stats().InUse <= silent {
 		unwatch = l.watch(leave)
 	}
 	if conn, err = l.db.Conn(ctx); unwatch == nil {

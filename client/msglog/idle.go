@@ -49,14 +49,14 @@ func (l *Log) fenceApart(ctx context.Context, t *ticket) error {
 type pace struct {
 	// roundTrip is that of the latest transaction with a limit.
 	roundTrip atomic.Int64
-	// expired is when a limit last ended a transaction.
-	expired atomic.Pointer[time.Time]
+	// slow is when the repeat of an expired transaction was last slow too.
+	slow atomic.Pointer[time.Time]
 }
 
-// limit sets the idle limit of a transaction that has just begun. It is three times as long for a minute after one has expired.
+// limit sets the idle limit of a transaction that has just begun. It is three times as long for a minute after a slow repeat.
 // It also allows for a slow BEGIN, unless the previous one was quick, because then only this connection is slow.
 func (p *pace) limit(t *transaction, idleMax time.Duration) {
-	if expired := p.expired.Load(); expired != nil && time.Since(*expired) < time.Minute {
+	if slow := p.slow.Load(); slow != nil && time.Since(*slow) < time.Minute {
 		idleMax *= 3
 	}
 	previous := cmp.Or(time.Duration(p.roundTrip.Swap(int64(t.roundTrip))), t.roundTrip)

@@ -10,7 +10,7 @@ import (
 func TestIdleLimitAdaptsToTheLinkButNotToOneConnection(t *testing.T) {
 	const s = time.Second
 	var p pace
-	for i, step := range []struct{ expiredAgo, roundTrip, want time.Duration }{
+	for i, step := range []struct{ slowAgo, roundTrip, want time.Duration }{
 		{time.Hour, 2 * s, 6 * s}, // The first transaction has none to compare with.
 		{time.Hour, 2 * s, 6 * s},
 		{time.Hour, 1, s},
@@ -18,7 +18,7 @@ func TestIdleLimitAdaptsToTheLinkButNotToOneConnection(t *testing.T) {
 		{0, 1, 3 * s},
 		{time.Minute, 1, s},
 	} {
-		p.expired.Store(new(time.Now().Add(-step.expiredAgo)))
+		p.slow.Store(new(time.Now().Add(-step.slowAgo)))
 		tx := &transaction{roundTrip: step.roundTrip}
 		if p.limit(tx, s); tx.idleMax != step.want {
 			t.Errorf("step %d: got %v, want %v", i, tx.idleMax, step.want)

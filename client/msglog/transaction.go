@@ -69,8 +69,10 @@ func (l *Log) write(ctx context.Context, idleMax time.Duration, statements func(
 			called <- err
 		case failure := <-outcome:
 			if now := time.Now(); failure != nil && ctx.Err() == nil && !t.expires.IsZero() && now.After(t.expires) {
-				l.pace.expired.Store(&now)
-				return l.write(ctx, t.idleMax, statements, callback)
+				failure = l.write(ctx, 3*t.idleMax, statements, callback)
+				if end := time.Now(); end.Sub(now) > t.idleMax {
+					l.pace.slow.Store(&end)
+				}
 			}
 			return cmp.Or(err, failure)
 		case <-ctx.Done():

@@ -189,6 +189,8 @@ func TestOneSlowOrHungConnectionBlocksNoOtherAppend(t *testing.T) {
 			test  func(*link)
 		}{
 			"a slow link costs one connection":            {8, longGrace, (*link).slowEverywhere},
+			"each of two slow connections is given up":    {8, 9 * time.Second, (*link).slowTwice},
+			"a slow check keeps the only connection":      {1, 3 * time.Second, (*link).slowCheck},
 			"a slow void is repeated":                     {8, longGrace, (*link).slowVoid},
 			"a slow failure keeps its connection":         {8, longGrace, (*link).slowFailure},
 			"a repeat gets a longer limit":                {8, time.Second, (*link).slowerThanTheHangLimit},
@@ -214,6 +216,36 @@ func (l *link) slowEverywhere() {
 	l.hasGivenUp(1)
 }
 
+// Each repeat is quick, so the limit stays strict.
+func (l *link) slowTwice() {
+	for i := range int64(2) {
+		var delayed atomic.Bool
+		l.before.Store(new(func(request []byte) {
+			if bytes.Contains(request, []byte(checkAfterInsert)) && !delayed.Swap(true) {
+				notify.Pause(l.ctx, l.cfg.Grace*2/5)
+			}
+		}))
+		l.stores(entries(fmt.Sprint("room", i), 16))
+		l.hasGivenUp(i + 1)
+	}
+}
+
+// The probes together take longer than the grace period, but each is answered well within it.
+func (l *link) slowCheck() {
+	only := l.latest.Load()
+	var probes atomic.Int64
+	l.before.Store(new(func(request []byte) {
+		if bytes.Contains(request, []byte("SELECT")) && probes.Add(1) <= 7 {
+			notify.Pause(l.ctx, l.cfg.Grace/5)
+		}
+	}))
+	l.renewLog()
+	must(l, l.read())
+	if l.latest.Load() != only {
+		l.Error("the log has opened another connection")
+	}
+}
+
 // The reader voids a long gap, and must not get the error of the connection that was given up.
 func (l *link) slowVoid() {
 	l.slowDown(checkAfterInsert)
@@ -222,11 +254,15 @@ func (l *link) slowVoid() {
 	l.hasGivenUp(1)
 }
 
-// The insert fails on a duplicate after the strict limit. That is no reason to be lenient with the next batch.
+// The insert fails on a duplicate after the strict limit. It must not be repeated as it was.
 func (l *link) slowFailure() {
 	l.stores(entries("room", 1))
 	var delayed atomic.Bool
+	var inserts atomic.Int64
 	l.before.Store(new(func(request []byte) {
+		if bytes.Contains(request, []byte("INSERT INTO")) {
+			inserts.Add(1)
+		}
 		if bytes.HasPrefix(request[min(5, len(request)):], []byte("SET ")) && bytes.Contains(request, []byte("lock_")) && !delayed.Swap(true) {
 			notify.Pause(l.ctx, slowRequest)
 		}
@@ -234,9 +270,9 @@ func (l *link) slowFailure() {
 	_, err := l.log.AppendBatch(l.ctx, entries("room", 16))
 	must(l, err)
 	l.hasGivenUp(0)
-	l.slowDown(checkAfterInsert)
-	l.stores(entries("later", 16))
-	l.hasGivenUp(1)
+	if n := inserts.Load(); n != 2 {
+		l.Errorf("%d inserts, want one with the duplicate and one without", n)
+	}
 }
 
 // BEGIN is quick, so nothing but the failures tells that the link needs more than the hang limit.
@@ -295,6 +331,13 @@ func (l *link) hungOnlyConnection() {
 	if l.cfg.Dialect == msglog.PostgreSQL {
 		notify.Pause(l.ctx, 1100*time.Millisecond) // pgx tests a connection that was not taken for a second.
 		beside("ping", "PING", l.read)
+
+		first := l.hang("SELECT", l.read)
+		l.stores(entries("beside the first", 1))
+		notify.Pause(l.ctx, 1100*time.Millisecond)
+		second := l.hang("PING", l.read)
+		l.stores(entries("beside both", 1))
+		must(l, errors.Join(first(), second()))
 	}
 }
 

@@ -318,12 +318,16 @@ func (b *batches) largerRetry() {
 
 func (b *batches) slowCallbackAfterGap() {
 	b.script("lost", client.Result{First: 1000, Discontinuity: &client.Hole{}})
+	calls := 0
 	_, err := b.shared().AppendWith(b.ctx, b.room("lost"), "a", nil, func(tx *sql.Tx, _ int64) error {
+		calls++
 		notify.Pause(b.ctx, beyondIdleLimit)
 		_, err := tx.Exec("SELECT 2")
 		return err
 	})
-	must(b, err)
+	if err != nil || calls != 1 {
+		b.Errorf("got %v after %d calls", err, calls)
+	}
 }
 
 func (b *batches) idleLimitIsRestored() {
