@@ -317,6 +317,7 @@ func (b *batches) allCancelled() {
 // A call is cancelled while it waits for the only connection. The next call must not fail with it.
 func (b *batches) cancelledWhileWaiting() {
 	b.db.SetMaxOpenConns(1)
+	b.shared() // With the long grace period, the connection gets no replacement.
 	hung, release := b.hangBatches(1)
 	cancelled := b.startInTurn("cancelled", "a", 1)
 	b.abandon(cancelled)
