@@ -64,8 +64,16 @@ func With(ranges []Range, r Range) []Range {
 	return Normal(append(slices.Clone(ranges), r))
 }
 
-// Without returns the ranges with all positions of r removed.
-func Without(ranges []Range, r Range) []Range {
+// Without returns the ranges with all positions of the cuts removed. It does not modify ranges, but
+// returns that same slice if there are no cuts.
+func Without(ranges []Range, cuts ...Range) []Range {
+	for _, r := range cuts {
+		ranges = withoutOne(ranges, r)
+	}
+	return ranges
+}
+
+func withoutOne(ranges []Range, r Range) []Range {
 	var out []Range
 	for _, o := range ranges {
 		if !o.Overlaps(r) {

@@ -323,10 +323,7 @@ func rangesOf(t *router.Table, set string, frozen []sets.Range) *Ranges {
 	for _, e := range t.Map.Entries {
 		r.whole = r.whole && e.Set == set
 	}
-	served := r.own
-	for _, f := range frozen {
-		served = sets.Without(served, f)
-	}
+	served := sets.Without(r.own, frozen...)
 	for _, s := range served {
 		if n := len(r.spaces); n == 0 || r.spaces[n-1].space != s.Space {
 			r.spaces = append(r.spaces, spaceRanges{space: s.Space})
@@ -346,11 +343,7 @@ func (r *Ranges) gained(next *Ranges) []sets.Range {
 		}
 		return next.own
 	}
-	more := next.own
-	for _, o := range r.own {
-		more = sets.Without(more, o)
-	}
-	return more
+	return sets.Without(next.own, r.own...)
 }
 
 // eachSection calls f for each section that overlaps the key range.

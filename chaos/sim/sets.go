@@ -161,14 +161,8 @@ func (c *Cluster) planMigration(slice sets.Range) (from, to string, ranges []set
 	m := &d.Directory.Map
 	from, _ = m.Lookup(slice.Space, slice.Lo)
 	to = map[string]string{home: away, away: home}[from]
-	rest := []sets.Range{slice}
-	for _, r := range m.Owned(from) {
-		rest = sets.Without(rest, r)
-	}
-	ranges = []sets.Range{slice}
-	for _, r := range rest {
-		ranges = sets.Without(ranges, r)
-	}
+	rest := sets.Without([]sets.Range{slice}, m.Owned(from)...)
+	ranges = sets.Without([]sets.Range{slice}, rest...)
 	return from, to, ranges
 }
 

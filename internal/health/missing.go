@@ -45,10 +45,7 @@ func FindMissing(assigned RangesBySet, all []Set, moves []*seqpb.MoveStatus) Ran
 			if slices.Contains(dropped, space) {
 				continue
 			}
-			rest := owed[space]
-			for _, r := range held[space] {
-				rest = sets.Without(rest, r)
-			}
+			rest := sets.Without(owed[space], held[space]...)
 			for _, r := range rest {
 				missing[name] = append(missing[name], space+":"+r.Text())
 			}

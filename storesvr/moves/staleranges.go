@@ -94,10 +94,7 @@ func (d *driver) disputed(p sets.Published) (keys string, cached uint64) {
 // notInMap returns the Set's ranges that the map does not assign to it. It leaves out a sealed chunk,
 // which the directory gives away before the Set drops it.
 func notInMap(m *state.Meta, p sets.Published) []sets.Range {
-	ranges := m.Ranges
-	for _, r := range p.Map.Owned(m.Genesis.Set) {
-		ranges = sets.Without(ranges, r)
-	}
+	ranges := sets.Without(m.Ranges, p.Map.Owned(m.Genesis.Set)...)
 	for _, chunk := range m.Out {
 		if chunk.Phase == state.OutSealed {
 			ranges = sets.Without(ranges, chunk.Range)

@@ -106,10 +106,7 @@ func (d *driver) sweep(own []sets.Range) (swept int, err error) {
 	if err := svc.group.Read(func(st *state.State) { spaces = st.Meta.Spaces() }); err != nil {
 		return 0, err
 	}
-	left := sets.WholeSpaces(spaces)
-	for _, r := range own {
-		left = sets.Without(left, r)
-	}
+	left := sets.Without(sets.WholeSpaces(spaces), own...)
 	room := diskBudget{set: svc.cfg.Set, bytesPerKey: diskroom.Deleted}
 	for _, gone := range left {
 		for after, done := (terms.Key{}), false; !done; {

@@ -33,9 +33,7 @@ func ownedBy(m *state.Meta) Ranges { return RangesOf(sets.Live(m.Ranges, m.Space
 func (r Ranges) without(other Ranges) Ranges {
 	rest := Ranges{}
 	for space, list := range r {
-		for _, cut := range other[space] {
-			list = sets.Without(list, cut)
-		}
+		list = sets.Without(list, other[space]...)
 		if len(list) > 0 {
 			rest[space] = list
 		}

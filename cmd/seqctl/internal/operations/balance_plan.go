@@ -136,9 +136,7 @@ func cut(ctx context.Context, owned []holding, planned []transfer, measure balan
 			if err != nil {
 				return nil, err
 			}
-			for _, r := range ranges {
-				source.Ranges = sets.Without(source.Ranges, r)
-			}
+			source.Ranges = sets.Without(source.Ranges, ranges...)
 			t.weight -= weight
 			moves = append(moves, balanceMove{From: source.Set, To: left[t.to].Set, Ranges: ranges, Keys: weight})
 		}
