@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -124,7 +125,7 @@ func (s *Server) GoOnAnew(ctx context.Context, req *seqpb.RestartRequest) (*seqp
 // to move to this node.
 func (s *Server) TakeWindow(_ context.Context, req *seqpb.TakeWindowRequest) (*seqpb.TakeWindowReply, error) {
 	sv := s.serving.Load()
-	if sv == nil || sv.Lost() || isClosed(s.dying) {
+	if sv == nil || sv.Lost() || notify.Closed(s.dying) {
 		return &seqpb.TakeWindowReply{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_NOT_READY, Message: "no session"}}, nil
 	}
 	return sv.Stage().Take(req), nil

@@ -268,7 +268,7 @@ var ErrNotReady = errors.New("not ready")
 func (s *Server) Ready() error {
 	sv := s.serving.Load()
 	switch {
-	case isClosed(s.dying):
+	case notify.Closed(s.dying):
 		return fmt.Errorf("%w: stopping", ErrNotReady)
 	case s.leaving.Load():
 		return fmt.Errorf("%w: leaving, sections are being released", ErrNotReady)
@@ -294,7 +294,7 @@ func (s *Server) Ready() error {
 // notifyChange wakes all waiters after a change of sections, routes or the lease.
 func (s *Server) notifyChange() {
 	s.changes.Give()
-	if !isClosed(s.starting) && s.Ready() == nil {
+	if !notify.Closed(s.starting) && s.Ready() == nil {
 		s.started()
 	}
 }

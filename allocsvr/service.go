@@ -6,6 +6,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 	"github.com/seqsvr/seqsvr/allocsvr/issue"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -26,7 +27,7 @@ const startupWait = time.Second
 // Waiting shortens the outage after a crash. Clients reconnect before the new process is ready, and
 // a rejection would make them back off for much longer.
 func (s *Server) awaitServing(waits func() context.Context, wait time.Duration) (*serving, error) {
-	if !isClosed(s.starting) {
+	if !notify.Closed(s.starting) {
 		ctx, cancel := context.WithTimeout(waits(), wait)
 		defer cancel()
 		defer s.issueCounters.Waiting.Add(-1)
@@ -40,19 +41,10 @@ func (s *Server) awaitServing(waits func() context.Context, wait time.Duration) 
 	return s.currentServing()
 }
 
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
 // currentServing returns the current session's components, or an error if there is no session.
 func (s *Server) currentServing() (*serving, error) {
 	sv := s.serving.Load()
-	if sv == nil && isClosed(s.dying) {
+	if sv == nil && notify.Closed(s.dying) {
 		return nil, status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node is stopping")
 	}
 	if sv == nil {

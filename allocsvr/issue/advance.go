@@ -7,6 +7,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/internal/admission"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -194,7 +195,7 @@ func (a *Advance) take(done *sections.Advance) {
 // settle copies the result of a finished store operation into the request. It returns false if the
 // operation is still running or must be retried.
 func (a *Advance) settle() bool {
-	if a.begun == nil || !closed(a.begun.End()) {
+	if a.begun == nil || !notify.Closed(a.begun.End()) {
 		return false
 	}
 	b := a.begun

@@ -72,6 +72,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -149,7 +150,7 @@ func (w *wait) onStores() bool {
 }
 
 // inFlight reports whether the wait is for an operation at the stores that has not ended yet.
-func (w *wait) inFlight() bool { return w.onStores() && !closed(w.end) }
+func (w *wait) inFlight() bool { return w.onStores() && !notify.Closed(w.end) }
 
 // follower returns a wait that ends together with w. The follower does not share w's operation, and
 // so inherits neither its result nor its failure.
@@ -303,11 +304,11 @@ func (c *Cold) poll(now time.Time) {
 
 		switch it.state {
 		case committing:
-			if closed(it.end) {
+			if notify.Closed(it.end) {
 				c.s.readCommit(a, it)
 			}
 		case replaying:
-			if closed(it.end) {
+			if notify.Closed(it.end) {
 				c.s.readReplay(a, it)
 			}
 		default:

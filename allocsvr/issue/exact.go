@@ -19,6 +19,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -217,7 +218,7 @@ func (s *Issuer) refusalFailure(a *Ask, res *state.OpResult) *status.Failure {
 // timeout only if the stores cannot have issued numbers. Otherwise the item keeps waiting for the real
 // outcome or, if force is set, fails with UNKNOWN_RESULT.
 func (s *Issuer) expireCommit(a *Ask, it *item, why error, force bool) {
-	if closed(it.end) {
+	if notify.Closed(it.end) {
 		s.readCommit(a, it)
 		if it.state != finished {
 			it.fail(a, s.timeoutFailure(it.onTimeout, why))

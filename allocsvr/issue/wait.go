@@ -19,6 +19,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -107,14 +108,14 @@ func (r *request) step(now time.Time, news <-chan struct{}, gone error) {
 func (r *request) due(now time.Time) bool {
 	for i := range r.todo {
 		it := &r.todo[i]
-		if it.state == runnable || closed(it.end) {
+		if it.state == runnable || notify.Closed(it.end) {
 			return true
 		}
 		if it.onStores() {
 			continue
 		}
 		at := r.pollAt(it)
-		if closed(r.news) || (!at.IsZero() && !now.Before(at)) {
+		if notify.Closed(r.news) || (!at.IsZero() && !now.Before(at)) {
 			return true
 		}
 	}
@@ -137,7 +138,7 @@ func (r *request) wakeAt(now time.Time) time.Time {
 	}
 	for i := range r.todo {
 		it := &r.todo[i]
-		if it.state == runnable || closed(it.end) {
+		if it.state == runnable || notify.Closed(it.end) {
 			return now
 		}
 		at := r.pollAt(it)
@@ -254,14 +255,4 @@ func (s *Issuer) weight(keys int) int64 {
 	return int64(min(1+keys/keysPerWaitSlot, max(1, s.cfg.MaxInFlight/8)))
 }
 
-func (s *Issuer) stopping() bool { return closed(s.cfg.Stopping) }
-
-// closed reports whether a channel is closed. A nil channel is not.
-func closed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
+func (s *Issuer) stopping() bool { return notify.Closed(s.cfg.Stopping) }

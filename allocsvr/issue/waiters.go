@@ -43,7 +43,7 @@ func (w *waiters) add(c *Cold) {
 	case !w.running:
 		w.running = true
 		go w.run()
-	case w.wakeAt.IsZero(), at.Before(w.wakeAt), closed(c.news), closed(c.settled):
+	case w.wakeAt.IsZero(), at.Before(w.wakeAt), notify.Closed(c.news), notify.Closed(c.settled):
 		w.poke()
 	}
 }

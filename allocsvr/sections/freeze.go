@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -278,12 +279,10 @@ func (f *freeze) applyScan() {
 func (f *freeze) collectReleases() bool {
 	well := len(f.found.closed) > 0 && f.found.elsewhere == 0
 	for _, ev := range f.found.closed {
-		select {
-		case <-ev.done:
-			well = well && ev.freed
-		default:
+		if !notify.Closed(ev.done) {
 			return false
 		}
+		well = well && ev.freed
 	}
 	if well {
 		f.phase = freezeReleasing

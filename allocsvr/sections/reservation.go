@@ -176,15 +176,6 @@ func (t *ticket) Done(res state.OpResult, err error) {
 	}
 }
 
-func (e *Reservation) isDone() bool {
-	select {
-	case <-e.done:
-		return true
-	default:
-		return false
-	}
-}
-
 // wanted reports whether this node may still serve the key. The caller must hold sec.mu.
 func (e *Reservation) wanted() bool {
 	return e.sec.servingAt(e.epoch) && e.sec.returning[e.key] == nil && e.sec.t.ranges.Load().Has(e.key)

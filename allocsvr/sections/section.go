@@ -10,6 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -297,9 +298,9 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Reservation) (Wait, *sta
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
 	switch {
-	case last != nil && last.isDone() && last.fail != nil:
+	case last != nil && notify.Closed(last.done) && last.fail != nil:
 		return Wait{}, last.fail
-	case last != nil && last.isDone() && last.moving:
+	case last != nil && notify.Closed(last.done) && last.moving:
 		// This node's routes are out of date. Wait briefly for an update before retrying.
 		return Wait{Until: time.Now().Add(movingPause), Late: ErrMoving}, nil
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -180,12 +181,10 @@ func (c *Cluster) migrate(from, to string, ranges []sets.Range, abort time.Durat
 		return c.moveOf(ranges[0]) != 0
 	})
 	for id := c.moveOf(ranges[0]); id != 0 && c.moveOf(ranges[0]) == id; {
-		select {
-		case <-stop:
+		if notify.Closed(stop) {
 			return
-		default:
-			time.Sleep(20 * time.Millisecond)
 		}
+		time.Sleep(20 * time.Millisecond)
 		if abort > 0 && time.Since(begun) > abort {
 			abort = 0
 			c.operateAt(c.sets[0], stop, func(ctx context.Context, addr string, op *network.Process) bool {

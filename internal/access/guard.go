@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/clock/monotonic"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -119,13 +120,8 @@ const awaitMax = 750 * time.Millisecond
 
 // Await blocks a caller briefly while the node starts, so that a quick restart causes no errors.
 func (g *Guard) Await(ctx context.Context) {
-	if g == nil || g.Starting == nil {
+	if g == nil || g.Starting == nil || notify.Closed(g.Starting) {
 		return
-	}
-	select {
-	case <-g.Starting:
-		return
-	default:
 	}
 	select {
 	case <-g.Starting:

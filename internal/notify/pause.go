@@ -17,6 +17,17 @@ func Pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// Closed reports whether a channel is closed, without blocking. A nil channel is not. Nothing may be
+// sent on the channel.
+func Closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
 // Take acquires a slot of a buffered channel that is used as a semaphore. It returns false if the
 // channel is full. To release the slot, receive from the channel.
 func Take(places chan struct{}) bool {

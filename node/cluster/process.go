@@ -15,6 +15,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // Process is a node that runs as a child process. Its methods may be called from any goroutine, but
@@ -67,7 +69,7 @@ func (m *Process) create(ctx context.Context) error {
 func (m *Process) Start() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.execution != nil && !m.execution.exited() {
+	if m.execution != nil && !notify.Closed(m.execution.ended) {
 		return fmt.Errorf("%s is already running", m.ID)
 	}
 	if err := m.writeConfig(); err != nil {
@@ -111,15 +113,6 @@ func (l *execution) watch(out io.Reader, log *os.File) {
 	l.err = l.cmd.Wait()
 }
 
-func (l *execution) exited() bool {
-	select {
-	case <-l.ended:
-		return true
-	default:
-		return false
-	}
-}
-
 func (m *Process) writeConfig() error {
 	s := maps.Clone(m.settings)
 	if m.opts.Settings != nil {
@@ -152,13 +145,13 @@ func (m *Process) current() *execution {
 // Running reports whether the process exists, even if it is paused.
 func (m *Process) Running() bool {
 	l := m.current()
-	return l != nil && !l.exited()
+	return l != nil && !notify.Closed(l.ended)
 }
 
 // PID returns the process ID, or 0 if the process is not running.
 func (m *Process) PID() int {
 	l := m.current()
-	if l == nil || l.exited() {
+	if l == nil || notify.Closed(l.ended) {
 		return 0
 	}
 	return l.cmd.Process.Pid
@@ -201,7 +194,7 @@ func (m *Process) lastLine() string {
 
 func (m *Process) signal(s syscall.Signal) error {
 	l := m.current()
-	if l == nil || l.exited() {
+	if l == nil || notify.Closed(l.ended) {
 		return fmt.Errorf("%s is not running", m.ID)
 	}
 	return l.cmd.Process.Signal(s)

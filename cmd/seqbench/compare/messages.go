@@ -240,10 +240,8 @@ func (r *messageRun) write(ctx context.Context, send messageSender, choose roomC
 		}
 		m.ended = time.Now()
 		sent = append(sent, m)
-		select {
-		case <-stop:
+		if notify.Closed(stop) {
 			return sent, nil
-		default:
 		}
 	}
 }

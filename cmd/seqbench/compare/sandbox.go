@@ -151,18 +151,9 @@ func (b *sandbox) process(name string) (*process, error) {
 	return nil, fmt.Errorf("no server is named %q", name)
 }
 
-func (p *process) running() bool {
-	select {
-	case <-p.exited:
-		return false
-	default:
-		return true
-	}
-}
-
 // kill ends the process and its children, such as a Redis AOF rewrite.
 func (p *process) kill() {
-	if p.running() {
+	if !notify.Closed(p.exited) {
 		_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // The process may have just exited.
 	}
 	<-p.exited
@@ -171,7 +162,7 @@ func (p *process) kill() {
 
 func (b *sandbox) checkAlive() error {
 	for _, p := range b.processes {
-		if !p.killed && !p.running() {
+		if !p.killed && notify.Closed(p.exited) {
 			log, _ := os.ReadFile(b.file(p.name + ".log")) // Report the exit even if the log is unreadable.
 			return fmt.Errorf("%s ended with %v: %s", p.name, p.cmd.ProcessState, strings.TrimSpace(string(log[max(0, len(log)-600):])))
 		}
