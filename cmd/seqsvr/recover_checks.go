@@ -182,12 +182,7 @@ func (r *recovering) checkMembers(ctx context.Context, out io.Writer, dialer rpc
 // written. It reports whether the Set has answered.
 func checkRanges(ctx context.Context, dialer rpc.Dialer, m *state.Meta, info sets.SetInfo) (heard bool, err error) {
 	replies := askAll(ctx, info.Stores, func(ctx context.Context, addr string) (*seqpb.StatusReply, error) {
-		conn, err := dialer.Admin(addr)
-		if err != nil {
-			return nil, err
-		}
-		defer conn.Close()
-		return conn.Status(ctx, &seqpb.StatusRequest{Local: true})
+		return dialer.Status(ctx, addr, &seqpb.StatusRequest{Local: true})
 	})
 	want := sets.Texts(sets.Normal(m.Published.Map.Owned(info.Name)), m.Spaces())
 	for _, reply := range replies {

@@ -338,14 +338,9 @@ func (p *Processes) Status(ctx context.Context) (*seqpb.StatusReply, error) {
 const statusTimeout = 2 * time.Second
 
 func statusOf(ctx context.Context, addr string) (*seqpb.StatusReply, error) {
-	c, err := rpc.Dialer{}.Admin(addr)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	rep, err := c.Status(ctx, &seqpb.StatusRequest{})
+	rep, err := rpc.Dialer{}.Status(ctx, addr, &seqpb.StatusRequest{})
 	if err != nil {
 		return nil, err
 	}

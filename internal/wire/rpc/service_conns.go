@@ -183,6 +183,16 @@ func (d Dialer) Admin(addr string) (*AdminConn, error) {
 	}, nil
 }
 
+// Status asks the node at addr for its status, on a connection that it closes afterwards.
+func (d Dialer) Status(ctx context.Context, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
+	conn, err := d.Admin(addr)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return conn.Status(ctx, q)
+}
+
 // Backup streams the Set's state.
 func (c *AdminConn) Backup(ctx context.Context, q *seqpb.BackupRequest) (*Watch[seqpb.BackupChunk], error) {
 	return watch(ctx, c.link, "Backup", c.adminCalls.Backup, q)

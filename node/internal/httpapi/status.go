@@ -127,12 +127,7 @@ func (a *API) collectSetStatus(ctx context.Context, routes *router.SetRoutes) an
 func (a *API) askStatus(ctx context.Context, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	conn, err := a.cfg.Dialer.Admin(addr)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	return conn.Status(ctx, q)
+	return a.cfg.Dialer.Status(ctx, addr, q)
 }
 
 // askStore returns a store's own view. Only the store itself can say that it leads, because the others

@@ -113,7 +113,7 @@ func askServers(ctx context.Context, a *app.App) (answers serverAnswers) {
 	var asked sync.WaitGroup
 	for _, addr := range a.Servers {
 		asked.Go(func() {
-			own, err := askStatus(ctx, a, addr)
+			own, err := a.Dialer.Status(ctx, addr, &seqpb.StatusRequest{})
 			mu.Lock()
 			defer mu.Unlock()
 			if e, ok := errors.AsType[*rpc.Error](err); ok && e.Answered && e.Code == seqpb.Code_CODE_NOT_READY {
@@ -140,15 +140,6 @@ func StoresDown(err error) bool {
 		return false
 	}
 	return (e.Answered && e.Code == seqpb.Code_CODE_UNAVAILABLE) || errors.Is(err, context.DeadlineExceeded)
-}
-
-func askStatus(ctx context.Context, a *app.App, addr string) (*seqpb.StatusReply, error) {
-	conn, err := a.Dialer.Admin(addr)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	return conn.Status(ctx, &seqpb.StatusRequest{})
 }
 
 // lostQuorum describes the Sets that have no leader, with the remedy.

@@ -84,7 +84,7 @@ func AskSet(ctx context.Context, a *app.App, s *seqpb.SetSummary) (*seqpb.SetSta
 	ctx, cancel := context.WithTimeout(ctx, SetTimeout(a))
 	defer cancel()
 	said, failures := health.Gather(ctx, s.Name, s.Stores, func(ctx context.Context, addr string) (*seqpb.StatusReply, error) {
-		return askStatus(ctx, a, addr)
+		return a.Dialer.Status(ctx, addr, &seqpb.StatusRequest{})
 	})
 	if said.SetStatus != nil {
 		return said.SetStatus, nil

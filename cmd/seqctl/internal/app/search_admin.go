@@ -76,7 +76,7 @@ func (a *App) clusterOf(ctx context.Context, addr string) (clusterID string, ali
 	pin.Learn(a.cluster.ClusterID())
 	dialer.Cluster = pin
 	// An AllocSvr answers a request for its traffic itself, and a store answers a local one.
-	_, err := askStatus(ctx, dialer, addr, &seqpb.StatusRequest{Traffic: true, Local: true, NoProbes: true})
+	_, err := dialer.Status(ctx, addr, &seqpb.StatusRequest{Traffic: true, Local: true, NoProbes: true})
 	return pin.ClusterID(), err == nil || isDenied(err)
 }
 
@@ -86,7 +86,7 @@ func (a *App) reachesLeader(ctx context.Context, addr string) bool {
 	if a.searched.leaderOf(addr).isRecent() {
 		return true
 	}
-	rep, err := askStatus(ctx, a.Dialer, addr, &seqpb.StatusRequest{NoProbes: true})
+	rep, err := a.Dialer.Status(ctx, addr, &seqpb.StatusRequest{NoProbes: true})
 	if err != nil {
 		return isDenied(err)
 	}
@@ -117,15 +117,6 @@ func (a *App) findsLeaderBy(ctx context.Context, addr string, deadline time.Time
 			return false
 		}
 	}
-}
-
-func askStatus(ctx context.Context, d rpc.Dialer, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
-	conn, err := d.Admin(addr)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	return conn.Status(ctx, q)
 }
 
 func (m *searchMemory) setLeader(addr string, leader reachedLeader) {
