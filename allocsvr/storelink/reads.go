@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -50,7 +51,7 @@ func (s *Session) sendRead(ctx context.Context, kind ReadKind, keys []terms.Key)
 	}
 	req := &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.BootstrapID, AnyNode: kind.AnyNode, WithGaps: kind.WithGaps, Keys: make([]*seqpb.KeyRef, len(keys))}
 	for i, k := range keys {
-		req.Keys[i] = keyRef(k)
+		req.Keys[i] = status.KeyRef(k)
 	}
 	ctx, done := l.call(ctx)
 	defer done()
@@ -74,7 +75,7 @@ func (s *Session) ReadGaps(ctx context.Context, keys ...terms.Key) ([]*seqpb.Gap
 	defer done()
 	req := &seqpb.ReadGapsRequest{Keys: make([]*seqpb.KeyRef, len(keys))}
 	for i, k := range keys {
-		req.Keys[i] = keyRef(k)
+		req.Keys[i] = status.KeyRef(k)
 	}
 	rep, err := l.conn.ReadGaps(ctx, req)
 	if err != nil {

@@ -282,10 +282,6 @@ func (l *link) call(ctx context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() { stop(); cancel() }
 }
 
-func keyRef(k terms.Key) *seqpb.KeyRef {
-	return &seqpb.KeyRef{Space: uint32(k.Space), Hi: k.Hi, Lo: k.Lo}
-}
-
 // checkRefusal converts a store's rejection to an error, and reconnects if the rejection requires
 // it.
 func (s *Session) checkRefusal(l *link, r *seqpb.Refusal) error {

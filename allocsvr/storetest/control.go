@@ -1,6 +1,7 @@
 package storetest
 
 import (
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -126,7 +127,7 @@ func (s *Store) Expire(node string) {
 func (s *Store) Held(node string, keys ...terms.Key) {
 	var refs []*seqpb.KeyRef
 	for _, k := range keys {
-		refs = append(refs, &seqpb.KeyRef{Space: uint32(k.Space), Hi: k.Hi, Lo: k.Lo})
+		refs = append(refs, status.KeyRef(k))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -32,3 +32,8 @@ func Key(r *seqpb.KeyRef) (terms.Key, error) {
 	}
 	return terms.Key{Space: terms.SpaceID(r.Space), Hi: r.Hi, Lo: r.Lo}, nil
 }
+
+// KeyRef converts a key to its protocol message.
+func KeyRef(k terms.Key) *seqpb.KeyRef {
+	return &seqpb.KeyRef{Space: uint32(k.Space), Hi: k.Hi, Lo: k.Lo}
+}

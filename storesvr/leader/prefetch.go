@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -77,7 +78,7 @@ func (t settler) tellOwner(id terms.SessionID, keys []terms.Key) bool {
 	}
 	refs := make([]*seqpb.KeyRef, len(keys))
 	for i, k := range keys {
-		refs[i] = keyRef(k)
+		refs[i] = status.KeyRef(k)
 	}
 	late := time.NewTimer(streamWait)
 	defer late.Stop()

@@ -53,11 +53,7 @@ func (l *Leader) readGranted(q *seqpb.GrantedScan) (*seqpb.GrantedPage, error) {
 		rep.Parts = append(rep.Parts, []byte(part))
 	}
 	if !page.Done {
-		rep.Next = keyRef(page.Next)
+		rep.Next = status.KeyRef(page.Next)
 	}
 	return rep, nil
-}
-
-func keyRef(k terms.Key) *seqpb.KeyRef {
-	return &seqpb.KeyRef{Space: uint32(k.Space), Hi: k.Hi, Lo: k.Lo}
 }

@@ -354,7 +354,7 @@ func (svc *Service) export(ctx context.Context, r sets.Range, after terms.Key, l
 	rep := &seqpb.ExportReply{Count: uint32(len(out)), Done: page.Done}
 	rep.Untouched, rep.ExemptSpaces = reportUnusedKeys(&page.Meta)
 	if !page.Done {
-		rep.Last = &seqpb.KeyRef{Space: uint32(page.Next.Space), Hi: page.Next.Hi, Lo: page.Next.Lo}
+		rep.Last = status.KeyRef(page.Next)
 	}
 	return rep, out, nil
 }
@@ -366,7 +366,7 @@ func (svc *Service) countKeys(r sets.Range, after terms.Key) (*seqpb.ExportReply
 	}
 	rep := &seqpb.ExportReply{Count: uint32(len(page.Records)), Done: page.Done}
 	if !page.Done {
-		rep.Last = &seqpb.KeyRef{Space: uint32(page.Next.Space), Hi: page.Next.Hi, Lo: page.Next.Lo}
+		rep.Last = status.KeyRef(page.Next)
 	}
 	return rep, nil
 }
