@@ -63,11 +63,7 @@ func (p Part) Again() Part {
 
 // Thaw unblocks the migrating key range, as the leader does when a migration times out.
 func (p Part) Thaw() state.Refusal {
-	p.s.mu.Lock()
-	defer p.s.mu.Unlock()
-	rep := p.s.apply(state.Thaw{Move: p.move, Part: p.part})
-	p.s.changed()
-	return rep.Refusal
+	return p.s.Apply(state.Thaw{Move: p.move, Part: p.part}).Refusal
 }
 
 // Waiting returns the number of sessions that have not released the range yet.
@@ -98,11 +94,7 @@ func (p Part) Vacate(node string, k terms.Key, cur terms.Seq) state.Refusal {
 
 // Seal advances the migration to the stage at which a timeout can no longer cancel it.
 func (p Part) Seal() state.Refusal {
-	p.s.mu.Lock()
-	defer p.s.mu.Unlock()
-	rep := p.s.apply(state.Seal{Move: p.move, Part: p.part})
-	p.s.changed()
-	return rep.Refusal
+	return p.s.Apply(state.Seal{Move: p.move, Part: p.part}).Refusal
 }
 
 // Commit completes the migration: it assigns the key range to the target Set and deletes it from
@@ -153,13 +145,9 @@ func (l *leader) frozen() (all []*seqpb.FrozenRange) {
 		if o == nil || o.Phase != state.OutFrozen && o.Phase != state.OutSealed {
 			continue
 		}
-		all = append(all, &seqpb.FrozenRange{Move: uint64(o.Move), Part: uint32(o.Part), Range: rangePB(o.Range)})
+		all = append(all, &seqpb.FrozenRange{Move: uint64(o.Move), Part: uint32(o.Part), Range: o.Range.Message()})
 	}
 	return all
-}
-
-func rangePB(r sets.Range) *seqpb.Range {
-	return &seqpb.Range{Space: uint32(r.Space), Lo: uint64(r.Lo), Last: uint64(r.Last)}
 }
 
 func (l *leader) otherSets(own *seqpb.SetRoutes, p *sets.Published) []*seqpb.SetRoutes {
@@ -170,7 +158,7 @@ func (l *leader) otherSets(own *seqpb.SetRoutes, p *sets.Published) []*seqpb.Set
 			set = &seqpb.SetRoutes{Name: info.Name, Stores: info.Stores}
 		}
 		for _, r := range p.Map.Owned(info.Name) {
-			set.Ranges = append(set.Ranges, rangePB(r))
+			set.Ranges = append(set.Ranges, r.Message())
 		}
 		all = append(all, set)
 	}
