@@ -284,11 +284,9 @@ func (c *Cluster) reopen(set *simSet) {
 	end := c.recorder.Fault(history.Fault{Name: "reopen", Margin: int64(margin), Losses: 1})
 	defer end()
 	for range operatorTries {
-		done := false
-		c.operateAt(set, nil, func(ctx context.Context, addr string, op *network.Process) bool {
+		done := c.operateAt(set, nil, func(ctx context.Context, addr string, op *network.Process) bool {
 			rep, err := network.AdminConn(c.net.Dial(op, addr)).ReopenSet(ctx, &seqpb.ReopenSetRequest{Margin: uint64(margin)})
-			done = err == nil && !refused(rep.Refusal) || c.await(set, time.Second, opened)
-			return done
+			return err == nil && !refused(rep.Refusal) || c.await(set, time.Second, opened)
 		})
 		if done {
 			return

@@ -39,27 +39,23 @@ func (c *Cluster) addExactSpace() {
 
 // putSpace creates a space, and reports whether the leader confirmed the request.
 func (c *Cluster) putSpace(q *seqpb.SpaceAddRequest) (done bool) {
-	c.operateAt(c.sets[0], nil, func(ctx context.Context, addr string, op *network.Process) bool {
+	return c.operateAt(c.sets[0], nil, func(ctx context.Context, addr string, op *network.Process) bool {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		rep, err := network.SetAdminConn(c.net.Dial(op, addr)).SpaceAdd(ctx, q)
-		done = err == nil && !refused(rep.Refusal)
-		return done
+		return err == nil && !refused(rep.Refusal)
 	})
-	return done
 }
 
 // switchSpace changes a space's mode, and reports whether the leader confirmed the request.
 func (c *Cluster) switchSpace(name string, exact bool, stop <-chan struct{}) (done bool) {
 	q := &seqpb.SpaceSetRequest{Space: &seqpb.Space{Name: name, Exact: exact}, Setting: status.SettingExact}
-	c.operateAt(c.sets[0], stop, func(ctx context.Context, addr string, op *network.Process) bool {
+	return c.operateAt(c.sets[0], stop, func(ctx context.Context, addr string, op *network.Process) bool {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		rep, err := network.SetAdminConn(c.net.Dial(op, addr)).SpaceSet(ctx, q)
-		done = err == nil && !refused(rep.Refusal)
-		return done
+		return err == nil && !refused(rep.Refusal)
 	})
-	return done
 }
 
 // injectSwitchSpace turns a space's exact (gapless) mode on or off. It does not wait for the change

@@ -15,8 +15,8 @@ import (
 const operatorTimeout = 10 * time.Second
 
 // operateAt retries an operation on a Set's current leader until it succeeds, stop is closed or
-// operatorTimeout expires.
-func (c *Cluster) operateAt(set *simSet, stop <-chan struct{}, try func(ctx context.Context, addr string, op *network.Process) bool) {
+// operatorTimeout expires. It reports whether the operation succeeded.
+func (c *Cluster) operateAt(set *simSet, stop <-chan struct{}, try func(ctx context.Context, addr string, op *network.Process) bool) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), operatorTimeout)
 	defer cancel()
 	op := c.net.Start("op")
@@ -29,10 +29,11 @@ func (c *Cluster) operateAt(set *simSet, stop <-chan struct{}, try func(ctx cont
 	}()
 	for ctx.Err() == nil {
 		if l := c.leaderOf(set); l != "" && try(ctx, rpcAddr(l), op) {
-			return
+			return true
 		}
 		notify.Pause(ctx, 100*time.Millisecond)
 	}
+	return false
 }
 
 func refused(r *seqpb.Refusal) bool { return r.GetCode() != seqpb.RefusalCode_REFUSAL_NONE }
@@ -140,16 +141,15 @@ func (c *Cluster) removeStore(set *simSet, out string) {
 const operatorTries = 6
 
 func (c *Cluster) changeMembers(set *simSet, what string, change func(context.Context, network.AdminConn) (*seqpb.StoreChangeReply, error)) {
-	done := false
 	for range operatorTries {
-		c.operateAt(set, nil, func(ctx context.Context, addr string, op *network.Process) bool {
+		done := c.operateAt(set, nil, func(ctx context.Context, addr string, op *network.Process) bool {
 			rep, err := change(ctx, network.AdminConn(c.net.Dial(op, addr)))
 			// "There is no store" means that an earlier attempt succeeded but its reply was lost.
-			done = err == nil && (!refused(rep.Refusal) || strings.HasPrefix(rep.Refusal.Message, "there is no store"))
-			if !done {
+			ok := err == nil && (!refused(rep.Refusal) || strings.HasPrefix(rep.Refusal.Message, "there is no store"))
+			if !ok {
 				c.events.Add("%s: %v %v", what, rep.GetRefusal().GetMessage(), err)
 			}
-			return done
+			return ok
 		})
 		if done {
 			return
