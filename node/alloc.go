@@ -98,9 +98,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 		}
 	}()
 	undo.add(func() { closeAll(cfg.RPC, cfg.Admin, cfg.Redis, cfg.HTTP) })
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, zap.NewNop())
 	warmed := make(chan struct{})
 	go func() { defer close(warmed); rpc.WarmSession() }()
 	defer func() { <-warmed }()

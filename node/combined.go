@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,9 +45,7 @@ type Combined struct {
 // taken. startCombined takes ownership of the listeners, even if it fails.
 func startCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error) {
 	n := &Combined{failed: make(chan error, 1)}
-	if store.Logger == nil {
-		store.Logger = zap.NewNop()
-	}
+	store.Logger = cmp.Or(store.Logger, zap.NewNop())
 	if n.store, alloc.Resumption, err = startStoreAndResume(store, &alloc); err != nil {
 		closeAll(alloc.RPC, alloc.Admin, alloc.Redis, alloc.HTTP)
 		return nil, err

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -59,9 +60,7 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 		}
 	}()
 	undo.add(func() { closeAll(cfg.RPC, cfg.HTTP) })
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, zap.NewNop())
 	s.log = cfg.Logger
 	cfg.Guard = access.NewGuard()
 	as := dialerOf(cfg.Certs)

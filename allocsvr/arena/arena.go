@@ -1,6 +1,7 @@
 package arena
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -97,9 +98,7 @@ func Open(o Options) (*Arena, error) {
 			o.MaxBytes = defaultLimit(memory.CgroupLimit)
 		}
 	}
-	if o.Logger == nil {
-		o.Logger = zap.NewNop()
-	}
+	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	if o.Path == "" {
 		o.Path = region.DefaultPath(o.Cluster, o.Node, "arena")
 	}

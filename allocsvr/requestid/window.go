@@ -1,6 +1,7 @@
 package requestid
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -83,9 +84,7 @@ func NewWindow(o Options) *Window {
 	if o.Window <= 0 {
 		o.Window = DefaultWindow
 	}
-	if o.Logger == nil {
-		o.Logger = zap.NewNop()
-	}
+	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	t := &Window{
 		arena: o.Arena, records: &o.Arena.Records, log: o.Logger,
 		windowMS:    uint64(o.Window.Milliseconds()),

@@ -1,6 +1,7 @@
 package storetest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -62,15 +63,11 @@ const ClusterID = "test-cluster-id"
 
 // New starts a store, which the caller must Close.
 func New(cfg Config) *Store {
-	if cfg.Sections == 0 {
-		cfg.Sections = 8
-	}
+	cfg.Sections = cmp.Or(cfg.Sections, 8)
 	if cfg.Spaces == nil {
 		cfg.Spaces = terms.DefaultSpaces()
 	}
-	if cfg.TTL == 0 {
-		cfg.TTL = 2 * time.Second
-	}
+	cfg.TTL = cmp.Or(cfg.TTL, 2*time.Second)
 	if cfg.Keys == nil {
 		cfg.Keys = state.NewMapKeys()
 	}

@@ -3,6 +3,7 @@
 package buildinfo
 
 import (
+	"cmp"
 	"runtime"
 	"runtime/debug"
 	"sync"
@@ -38,9 +39,7 @@ var Get = sync.OnceValue(func() Info {
 			i.Version = b.Main.Version
 		}
 	}
-	if i.Version == "" {
-		i.Version = "devel"
-	}
+	i.Version = cmp.Or(i.Version, "devel")
 	return i
 })
 

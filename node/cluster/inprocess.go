@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,23 +115,16 @@ func (o *Options) defaults() {
 	set(&o.Sections, storesvr.DefaultSections)
 	set(&o.LeaseTTL, lease.DefaultTTL)
 	set(&o.RaftTimeout, min(storesvr.DefaultRaftTimeout, lease.RaftTimeoutMax(o.LeaseTTL)))
+	set(&o.Logger, zap.NewNop())
 	if o.Spaces == nil {
 		o.Spaces = terms.DefaultSpaces()
-	}
-	if o.Logger == nil {
-		o.Logger = zap.NewNop()
 	}
 	if o.ArenaPath == nil {
 		o.ArenaPath = func(id string) string { return filepath.Join(o.Dir, id, "arena") }
 	}
 }
 
-func set[T comparable](v *T, def T) {
-	var zero T
-	if *v == zero {
-		*v = def
-	}
-}
+func set[T comparable](v *T, def T) { *v = cmp.Or(*v, def) }
 
 // Start starts all nodes without waiting for them to become ready; see WaitReady.
 func Start(o Options) (_ *Cluster, err error) {

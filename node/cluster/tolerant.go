@@ -1,6 +1,9 @@
 package cluster
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // This file chooses the timeouts of test clusters. A busy machine can stall a process for
 // several hundred milliseconds. With production's timeouts, that causes an election or ends a lease
@@ -18,9 +21,7 @@ const (
 // TolerantTimeouts replaces a zero lease or election timeout with one that tolerates stalls. A failover test
 // opts out by giving a shorter lease, and then gets production's election timeout too.
 func TolerantTimeouts(leaseTTL, raftTimeout time.Duration, stores int) (time.Duration, time.Duration) {
-	if leaseTTL == 0 {
-		leaseTTL = LeaseTTL
-	}
+	leaseTTL = cmp.Or(leaseTTL, LeaseTTL)
 	switch {
 	case raftTimeout != 0 || leaseTTL < LeaseTTL:
 		return leaseTTL, raftTimeout

@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -303,9 +304,7 @@ func (svc *Service) Export(ctx context.Context, q *seqpb.ExportRequest) (*seqpb.
 		return svc.countKeys(r, after)
 	}
 	limit := min(int(q.Limit), exportMax)
-	if limit == 0 {
-		limit = exportMax
-	}
+	limit = cmp.Or(limit, exportMax)
 	rep, records, err := svc.export(ctx, r, after, limit)
 	if err != nil || rep.Refusal != nil {
 		return rep, err

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"os"
@@ -120,10 +121,7 @@ func flagError(c *cobra.Command, err error) error {
 	if value, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		f := value.GetFlag()
 		want := map[string]string{"duration": "a duration like 5s or 300ms", "bool": "true or false", "float64": "a number"}[f.Value.Type()]
-		if want == "" {
-			want = "a whole number"
-		}
-		return cli.Usagef("--%s %q: want %s", f.Name, value.GetValue(), want)
+		return cli.Usagef("--%s %q: want %s", f.Name, value.GetValue(), cmp.Or(want, "a whole number"))
 	}
 	return cli.Usagef("%w: see %s --help", err, c.CommandPath())
 }

@@ -2,6 +2,7 @@ package testenv
 
 import (
 	"bytes"
+	"cmp"
 	_ "embed"
 	"errors"
 	"io/fs"
@@ -65,10 +66,7 @@ func NodeModules(t testing.TB) string {
 	t.Helper()
 	NeedPrograms(t, "node")
 	// os.UserCacheDir differs from the scripts' directory on macOS.
-	cache := os.Getenv("XDG_CACHE_HOME")
-	if cache == "" {
-		cache = filepath.Join(os.Getenv("HOME"), ".cache")
-	}
+	cache := cmp.Or(os.Getenv("XDG_CACHE_HOME"), filepath.Join(os.Getenv("HOME"), ".cache"))
 	dir := filepath.Join(cache, "seqsvr-ci", "npm")
 	installed, err := os.ReadFile(filepath.Join(dir, "installed"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

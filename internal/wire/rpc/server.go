@@ -95,18 +95,10 @@ var ErrStopping = frames.ErrStopping
 
 // Serve runs the services on ln, which it owns from now on.
 func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
-	if o.MaxMessageBytes == 0 {
-		o.MaxMessageBytes = DefaultMaxMessageBytes
-	}
-	if o.MaxConns == 0 {
-		o.MaxConns = 10_000
-	}
-	if o.HandshakeTimeout == 0 {
-		o.HandshakeTimeout = 10 * time.Second
-	}
-	if o.Logger == nil {
-		o.Logger = zap.NewNop()
-	}
+	o.MaxMessageBytes = cmp.Or(o.MaxMessageBytes, DefaultMaxMessageBytes)
+	o.MaxConns = cmp.Or(o.MaxConns, 10_000)
+	o.HandshakeTimeout = cmp.Or(o.HandshakeTimeout, 10*time.Second)
+	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	ln = tcp.RawIOListener{Listener: tcp.TimeoutListener{Listener: ln}}
 	if o.TLS != nil {
 		ln = tls.NewListener(ln, o.TLS)

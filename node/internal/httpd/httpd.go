@@ -5,6 +5,7 @@
 package httpd
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -79,9 +80,7 @@ func Serve(ln net.Listener, cfg Config) (*Server, error) {
 
 // ServeHandler is like Serve, but sends every request to h and adds no routes of its own.
 func ServeHandler(ln net.Listener, h http.Handler, secure *tls.Config, log *zap.Logger) *Server {
-	if log == nil {
-		log = zap.NewNop()
-	}
+	log = cmp.Or(log, zap.NewNop())
 	// The connection limiter wraps the listener beneath TLS, because net/http must see a *tls.Conn.
 	conns := connlimit.New(connlimit.Limits{All: connsMax, Strangers: strangersMax}, log)
 	ln = conns.Listener(tcp.RawIOListener{Listener: tcp.TimeoutListener{Listener: ln}})
