@@ -1,6 +1,7 @@
 package client
 
 import (
+	"maps"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/backoff"
@@ -54,11 +55,7 @@ func (s *setState) avoid(addr string, d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	for other, until := range s.avoided {
-		if until.Before(now) {
-			delete(s.avoided, other)
-		}
-	}
+	maps.DeleteFunc(s.avoided, func(_ string, until time.Time) bool { return until.Before(now) })
 	if until := now.Add(d); until.After(s.avoided[addr]) {
 		s.avoided[addr] = until
 	}

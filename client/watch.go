@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -149,11 +151,7 @@ func (w *KeyWatch) Close() {
 		return
 	}
 	close(w.closed)
-	all := make([]*watchedKey, 0, len(keys))
-	for _, k := range keys {
-		all = append(all, k)
-	}
-	inSteps(w.hub, all, w.hub.remove)
+	inSteps(w.hub, slices.Collect(maps.Values(keys)), w.hub.remove)
 }
 
 // Next waits for an update. Updates are not queued: a slow caller gets each key's newest value, and delays

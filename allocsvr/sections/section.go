@@ -3,6 +3,7 @@ package sections
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -191,12 +192,7 @@ func (r *Ranges) Frozen(k terms.Key) bool {
 	if r == nil {
 		return false
 	}
-	for _, f := range r.frozen {
-		if f.Contains(k.Space, k.Position()) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.frozen, func(f sets.Range) bool { return f.Contains(k.Space, k.Position()) })
 }
 
 // Here checks whether this node can serve the key now, and if so returns the epoch of the key's

@@ -150,13 +150,7 @@ func (c *Cluster) allocIDs() (all []string) {
 func (c *Cluster) allocsThat(running bool) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var out []string
-	for _, id := range c.allocIDs() {
-		if c.allocs[id].running == running {
-			out = append(out, id)
-		}
-	}
-	return out
+	return slices.DeleteFunc(c.allocIDs(), func(id string) bool { return c.allocs[id].running != running })
 }
 
 func (c *Cluster) runningAllocs() []string { return c.allocsThat(true) }

@@ -171,12 +171,7 @@ func (x *nemesis) begin(f history.Fault, hosts ...string) (end func()) {
 func (x *nemesis) idle(hosts []string) (string, bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	var free []string
-	for _, h := range hosts {
-		if !x.busy[h] {
-			free = append(free, h)
-		}
-	}
+	free := slices.DeleteFunc(slices.Clone(hosts), func(h string) bool { return x.busy[h] })
 	n := x.r.Below(max(len(free), 1)) // always consume a random value, to keep runs reproducible
 	if len(free) == 0 {
 		return "", false

@@ -3,6 +3,7 @@ package cutover
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -152,12 +153,7 @@ func (m *Marks) scanOn(ctx context.Context, conn *redis.Conn, each func(keys []s
 		if err != nil {
 			return m.failed(err, false)
 		}
-		keys := found[:0]
-		for _, key := range found {
-			if m.at.Matches(key) {
-				keys = append(keys, key)
-			}
-		}
+		keys := slices.DeleteFunc(found, func(key string) bool { return !m.at.Matches(key) })
 		if len(keys) > 0 {
 			if err := each(keys); err != nil {
 				return err
