@@ -32,7 +32,7 @@ func Start(c *config.Combined, log *zap.Logger) (*Combined, error) {
 	if err := errors.Join(files.MkdirPrivate(a.Data), files.MkdirAll(filepath.Dir(a.Arena), 0o700)); err != nil {
 		return nil, err
 	}
-	lns, err := listen(a.RPCListen, a.RedisListen, a.HTTPListen, a.AdminListen, c.Store.RPCListen)
+	lns, err := ListenAll(listenTCP, a.RPCListen, a.RedisListen, a.HTTPListen, a.AdminListen, c.Store.RPCListen)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func StartStoreSvr(c *config.StoreSvr, log *zap.Logger) (_ *Store, httpAddr stri
 	if err != nil {
 		return nil, "", err
 	}
-	lns, err := listen(c.RPCListen, c.HTTPListen)
+	lns, err := ListenAll(listenTCP, c.RPCListen, c.HTTPListen)
 	if err != nil {
 		return nil, "", err
 	}
@@ -61,14 +61,16 @@ func StartStoreSvr(c *config.StoreSvr, log *zap.Logger) (_ *Store, httpAddr stri
 	return s, cfg.HTTPAddr, err
 }
 
-// listen opens a listener for each address that is not empty, and closes them all if one fails.
-func listen(addrs ...string) (_ []net.Listener, err error) {
+func listenTCP(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
+
+// ListenAll opens a listener for each address that is not empty, and closes them all if one fails.
+func ListenAll(listen func(addr string) (net.Listener, error), addrs ...string) (_ []net.Listener, err error) {
 	lns := make([]net.Listener, len(addrs))
 	for i, addr := range addrs {
 		if addr == "" {
 			continue
 		}
-		if lns[i], err = net.Listen("tcp", addr); err != nil {
+		if lns[i], err = listen(addr); err != nil {
 			closeAll(lns[:i]...)
 			return nil, fmt.Errorf("%w: is another process on this port?", err)
 		}

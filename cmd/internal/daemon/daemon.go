@@ -264,21 +264,5 @@ func waitForEnd(ctx context.Context, r *Running, ready func()) (restarts, releas
 func Listen(addrs ...string) ([]net.Listener, error) {
 	left := inherit()
 	defer left.close()
-	lns := make([]net.Listener, len(addrs))
-	for i, a := range addrs {
-		if a == "" {
-			continue
-		}
-		ln, err := left.listen(a)
-		if err != nil {
-			for _, open := range lns {
-				if open != nil {
-					open.Close()
-				}
-			}
-			return nil, fmt.Errorf("%w: is another process on this port?", err)
-		}
-		lns[i] = ln
-	}
-	return lns, nil
+	return node.ListenAll(left.listen, addrs...)
 }
