@@ -140,8 +140,7 @@ func (l *leader) Routed(pb *seqpb.RouteTable) error {
 	if err == nil {
 		err = l.hub.Merge(d)
 	}
-	var foreign *router.ForeignError
-	if errors.As(err, &foreign) && d.Cluster == l.cfg.Cluster {
+	if foreign, ok := errors.AsType[*router.ForeignError](err); ok && d.Cluster == l.cfg.Cluster {
 		// The leader's route table has the right cluster name but conflicts with ours. The cluster
 		// must have been recreated, so replace our table.
 		var t *router.Table

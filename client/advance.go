@@ -57,8 +57,7 @@ func (a *Advanced) Raised() bool { return a.Current > a.Before }
 func (c *Client) Advance(ctx context.Context, key Key, to int64) (Advanced, error) {
 	out, err := c.AdvanceMany(ctx, []Target{{Key: key, To: to}})
 	if err != nil {
-		var partial *PartialError
-		if errors.As(err, &partial) {
+		if partial, ok := errors.AsType[*PartialError](err); ok {
 			err = partial.First
 		}
 		return Advanced{}, err

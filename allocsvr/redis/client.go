@@ -139,8 +139,7 @@ func (c *client) commands(in []byte) (used int, v commandStatus) {
 		case err != nil && !c.flushBatch():
 			return used, waiting // the malformed command is parsed again after the earlier ones finish
 		case err != nil:
-			var pe *protocolError
-			if errors.As(err, &pe) {
+			if pe, ok := errors.AsType[*protocolError](err); ok {
 				t.w.error("ERR " + pe.Error())
 			}
 			return len(in), quit

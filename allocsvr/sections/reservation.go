@@ -243,8 +243,7 @@ func (e *Reservation) publish(res state.OpResult) {
 }
 
 func ensureFailure(err error) *status.Failure {
-	var full *region.FullError
-	if errors.As(err, &full) {
+	if full, ok := errors.AsType[*region.FullError](err); ok {
 		return status.Refusef(seqpb.Code_CODE_BUSY, "%v", full)
 	}
 	// The section was closed or the arena was reset concurrently.

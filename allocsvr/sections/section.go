@@ -315,8 +315,7 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Reservation) (Wait, *sta
 	// Allocate the key's memory first, so that no numbers are reserved for a key that does not fit.
 	cell, err := t.cfg.Arena.Ensure(k)
 	if err != nil {
-		var full *region.FullError
-		if errors.As(err, &full) {
+		if _, ok := errors.AsType[*region.FullError](err); ok {
 			return Wait{Room: true, Late: ensureFailure(err)}, nil
 		}
 		return Wait{}, ensureFailure(err)

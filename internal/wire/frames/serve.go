@@ -271,8 +271,7 @@ func (c *ServerConn) read() {
 	for {
 		h, body, err := c.reader.Next()
 		if err != nil {
-			var refused *RefusedError
-			if errors.As(err, &refused) && !refused.Kind.FromServer() {
+			if refused, ok := errors.AsType[*RefusedError](err); ok && !refused.Kind.FromServer() {
 				why := &Failure{grpcResourceExhausted, err.Error()}
 				if denied := c.login.May(getRoutesRule); refused.Unknown && denied != nil {
 					why, _ = FailureOf(denied)

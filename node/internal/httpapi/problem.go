@@ -68,8 +68,7 @@ func problemOf(err error) *problem {
 	if !errors.As(err, &p) {
 		kind := client.Kind(status.CodeOf(err))
 		p = &problem{Detail: status.FailureOf(err).Message}
-		var e *client.Error
-		if errors.As(err, &e) {
+		if e, ok := errors.AsType[*client.Error](err); ok {
 			p.Detail = e.Detail()
 		}
 		p.Kind, p.Remedy, p.Status = kindText(kind), kind.Remedy(), httpStatus(kind)
