@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
@@ -94,17 +95,14 @@ func (c *Cluster) configureMultiSet(cfg *storesvr.Config, h *storeHost, p *netwo
 
 func (c *Cluster) registerSets() {
 	for _, set := range c.sets[1:] {
-		known := false
-		c.operateAt(c.sets[0], nil, func(ctx context.Context, addr string, from *network.Process) bool {
+		known := c.operateAt(c.sets[0], nil, func(ctx context.Context, addr string, from *network.Process) bool {
 			a := network.SetAdminConn(c.net.Dial(from, addr))
 			list, err := a.SetList(ctx, &seqpb.SetListRequest{})
-			for _, s := range list.GetSets() {
-				known = known || s.Name == set.name
-			}
-			if err == nil && !known {
+			listed := slices.ContainsFunc(list.GetSets(), func(s *seqpb.SetSummary) bool { return s.Name == set.name })
+			if err == nil && !listed {
 				_, _ = a.SetCreate(ctx, &seqpb.SetCreateRequest{Name: set.name, Stores: rpcAddrs(c.members(set))})
 			}
-			return known
+			return listed
 		})
 		if !known {
 			c.monitor.violation("set %s was not made known to the directory", set.name)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -174,13 +175,8 @@ func (p *Processes) addSet(set string) error {
 func (p *Processes) StoresOf(set string) []*Process { return ofSet(p.Stores, set) }
 func (p *Processes) AllocsOf(set string) []*Process { return ofSet(p.Allocs, set) }
 
-func ofSet(ms []*Process, set string) (of []*Process) {
-	for _, m := range ms {
-		if m.Set == set {
-			of = append(of, m)
-		}
-	}
-	return of
+func ofSet(ms []*Process, set string) []*Process {
+	return slices.DeleteFunc(slices.Clone(ms), func(m *Process) bool { return m.Set != set })
 }
 
 func (p *Processes) newStore(id, set string) (*Process, error) {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"path/filepath"
+	"slices"
 
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -11,12 +12,7 @@ import (
 // RestartStores stops a Set's stores, calls whileDown with each data directory, and
 // starts them again. The AllocSvrs keep running.
 func (c *Cluster) RestartStores(ctx context.Context, set string, whileDown func(dir string) error) error {
-	var members []*member[*node.Store]
-	for _, m := range c.stores {
-		if m.set == set {
-			members = append(members, m)
-		}
-	}
+	members := slices.DeleteFunc(slices.Clone(c.stores), func(m *member[*node.Store]) bool { return m.set != set })
 	if err := stopAll(ctx, "store", members); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -122,12 +123,8 @@ func (s *seqsvrCluster) victim(ctx context.Context) (p *process, err error) {
 }
 
 func balanced(set answers.Set) bool {
-	for _, a := range set.Allocs {
-		if a.Sections < set.Sections/(replicas+1) {
-			return false
-		}
-	}
-	return len(set.Allocs) == replicas && set.Unowned == 0 && set.Moving == 0
+	underloaded := slices.ContainsFunc(set.Allocs, func(a answers.Alloc) bool { return a.Sections < set.Sections/(replicas+1) })
+	return !underloaded && len(set.Allocs) == replicas && set.Unowned == 0 && set.Moving == 0
 }
 
 // connect ignores the timeout, because the SDK detects a lost node and retries within a call.

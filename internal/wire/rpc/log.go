@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -52,11 +53,9 @@ func logAt(level zapcore.Level, format string, v []any) {
 	if format != "" {
 		text = fmt.Sprintf(format, v...)
 	}
-	for _, prefix := range routineMessages {
-		if strings.HasPrefix(text, prefix) && !strings.Contains(text, "panic") {
-			level = zapcore.DebugLevel
-			break
-		}
+	routine := slices.ContainsFunc(routineMessages, func(prefix string) bool { return strings.HasPrefix(text, prefix) })
+	if routine && !strings.Contains(text, "panic") {
+		level = zapcore.DebugLevel
 	}
 	if ce := l.Check(level, text); ce != nil {
 		ce.Write()

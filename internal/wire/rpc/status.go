@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/cloudwego/kitex/pkg/kerrors"
@@ -115,11 +116,9 @@ func classify(method, addr string, err, ctxErr error) error {
 		e.handle(st)
 		return e
 	}
-	for _, text := range unprocessed {
-		if strings.HasPrefix(st.Message(), text) {
-			e.NotSent, e.Code = true, seqpb.Code_CODE_UNAVAILABLE
-			return e
-		}
+	if slices.ContainsFunc(unprocessed, func(text string) bool { return strings.HasPrefix(st.Message(), text) }) {
+		e.NotSent, e.Code = true, seqpb.Code_CODE_UNAVAILABLE
+		return e
 	}
 	if !strings.HasPrefix(st.Message(), reset) {
 		e.handle(st)
