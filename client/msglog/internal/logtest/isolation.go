@@ -38,6 +38,8 @@ func (b *batches) duplicate() {
 func (b *batches) conflict() {
 	b.stored(b.start("old", "a", 1))
 	b.script("old", client.Result{First: 2})
+	// InnoDB may lock the index gap after a repeated row. This row keeps the void out of that gap.
+	b.insertVoid("between", 1, 1)
 	c := b.beside(func() *call { return b.startWith(b.shared(), "old", "a", []byte("other")) })
 	b.returns(c, msglog.Receipt{Seq: 1, Duplicate: true, Conflict: true})
 	b.hasRows(c.room, "1:a=a 2:void")
