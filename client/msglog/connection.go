@@ -82,15 +82,25 @@ func (p pool) QueryContext(ctx context.Context, query string, args ...any) (*sql
 }
 
 // connect takes a connection, and watches it. The caller calls unwatch even after an error.
-func (l *Log) connect(ctx context.Context, leave func()) (conn *sql.Conn, unwatch func(), err error) {
-	// A driver may test an idle connection first, and hang there. But the wait for another user's connection does not count.
+//
+// A driver may test an idle connection first, and hang there. That cannot be told from the wait for another user's
+// connection, which does not count. If the pool has only one, such a wait therefore starts again after the hang limit.
+func (l *Log) connect(ctx context.Context, leave func()) (*sql.Conn, func(), error) {
 	if _, silent := poolLimit(l.db); l.db.Stats().InUse <= silent {
-		unwatch = l.watch(leave)
+		unwatch := l.watch(leave)
+		conn, err := l.db.Conn(ctx)
+		return conn, unwatch, err
 	}
-	if conn, err = l.db.Conn(ctx); unwatch == nil {
-		unwatch = l.watch(leave)
+	wait, cancel := ctx, func() {}
+	if l.hasOneConnection() {
+		wait, cancel = context.WithTimeout(ctx, l.hungAfter())
 	}
-	return conn, unwatch, err
+	conn, err := l.db.Conn(wait)
+	again := err != nil && wait.Err() != nil && ctx.Err() == nil
+	if cancel(); again {
+		return l.connect(ctx, leave)
+	}
+	return conn, l.watch(leave), err
 }
 
 // transaction is a write transaction on a connection of its own.

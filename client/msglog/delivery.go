@@ -81,13 +81,15 @@ func (d *delivery) deliver(ctx context.Context, runs []*run) (down bool) {
 		if err == nil || ctx.Err() != nil {
 			continue
 		}
-		explained, answers := d.diagnose(ctx, ready, d.isLocked(err))
+		explained, answers := d.diagnose(ctx, ready)
 		// A call's own delivery does not split at a lock: if all its runs are locked, the parts would fill the pool.
 		waits := errors.Is(err, errFenced) || (d.isLocked(err) && (!d.shared || len(runs) == 1))
 		switch {
 		case explained:
 		case answers && !waits && len(runs) > 1:
 			d.split(ctx, runs)
+			return false
+		case answers && d.stepAside(ctx, runs, err):
 			return false
 		default:
 			tries.start = ready[0].since
@@ -178,28 +180,25 @@ func (d *delivery) ready(runs []*run) (ready []*run) {
 }
 
 // writeRuns tries to commit the runs' rows in one transaction.
-func (d *delivery) writeRuns(ctx context.Context, runs []*run) error {
+func (d *delivery) writeRuns(ctx context.Context, runs []*run) (err error) {
 	tickets := make([]ticket, len(runs))
 	for i, r := range runs {
 		tickets[i] = r.rows()
 	}
-	var callback func(*sql.Tx) error
-	idleMax := d.idleLimit(tickets)
-	if d.with != nil {
-		idleMax = 0
-		if err := d.fenceApart(ctx, &tickets[0]); err != nil {
-			return err
-		}
-		callback = func(tx *sql.Tx) error {
+	insert := func(tx *transaction) error { return d.insert(ctx, tx, tickets) }
+	if d.with == nil {
+		err = d.write(ctx, d.idleLimit(tickets), insert)
+	} else if err = d.fenceApart(ctx, &tickets[0]); err == nil {
+		err = d.writeUnlimited(ctx, insert, func(tx *sql.Tx) error {
 			// The application's callback may be slow, so the admission slot is freed for other conversations first.
 			d.leaveAdmission()
 			if err := d.with(tx, runs[0].seq); err != nil {
 				return callerError{err}
 			}
 			return nil
-		}
+		})
 	}
-	if err := d.write(ctx, idleMax, func(tx *transaction) error { return d.insert(ctx, tx, tickets) }, callback); err != nil {
+	if err != nil {
 		return err
 	}
 	for _, r := range runs {
@@ -213,7 +212,7 @@ func (d *delivery) writeRuns(ctx context.Context, runs []*run) error {
 // diagnose queries the table to find out why a transaction failed, because SQL drivers have no common error for a
 // conflict. A message that is stored already gets its receipt. A run gives up its range if any of the numbers is taken,
 // or if they would break its order. diagnose reports whether it found such a case, and whether the database answers.
-func (d *delivery) diagnose(ctx context.Context, runs []*run, locked bool) (explained, answers bool) {
+func (d *delivery) diagnose(ctx context.Context, runs []*run) (explained, answers bool) {
 	ends := make([]span, len(runs))
 	var messages []addressed
 	for i, r := range runs {
@@ -243,7 +242,7 @@ func (d *delivery) diagnose(ctx context.Context, runs []*run, locked bool) (expl
 			r.since = time.Now()
 		}
 		r.neighbors = neighbors[i]
-		if r.isStored() || r.taken() || r.overtakes() || locked && d.isInTheWay(r) {
+		if r.isStored() || r.taken() || r.overtakes() {
 			r.giveUpRange()
 			explained = true
 		}

@@ -73,6 +73,14 @@ func (t ticket) end() span { return span{position{t.conversation, t.last}, t.las
 // errFenced means that the rules forbid at least one of the rows.
 var errFenced = errors.New("a number is taken, or too many lower numbers are still absent")
 
+// lockedFence is the error of a transaction that has met a lock on the placeholders that follow the row below.
+type lockedFence struct {
+	error
+	below position
+}
+
+func (f lockedFence) Unwrap() error { return f.error }
+
 // insert adds a row for each number of the tickets, which must be in the order of their positions. It must check for
 // purged numbers itself: their rows are deleted, so the primary key would not reject them.
 //
@@ -96,7 +104,9 @@ func (l *Log) insert(ctx context.Context, tx *transaction, tickets []ticket) err
 		fences, starts[i] = append(fences, following(t.conversation, t.below, fenceWidth)...), t.position
 		fences[len(fences)-1].last = t.seq - 1
 	}
-	if _, err := l.insertVoids(ctx, tx, fences, ""); err != nil {
+	if _, err := l.insertVoids(ctx, tx, fences, ""); len(gaps) == 1 && l.isLocked(err) {
+		return lockedFence{err, position{gaps[0].conversation, gaps[0].below}}
+	} else if err != nil {
 		return err
 	}
 	// A concurrent purge may have deleted the rows with which the placeholders should conflict.
@@ -243,8 +253,11 @@ func (l *Log) insertVoids(ctx context.Context, tx *transaction, spans []span, su
 	for chunk := range slices.Chunk(spans, listMax) {
 		from, args := l.spanTable(chunk)
 		condition, values := l.insertCondition(tx)
+		if l.cfg.Dialect == MySQL && suffix == "" {
+			condition = l.failIfRowsAreLocked(sameNumber)
+		}
 		// Without a WHERE clause, SQLite would read the suffix as the condition of a join.
-		query := "INSERT INTO $T (conversation, seq, last_seq, created_ms) SELECT column2, column3, column4, ? FROM " + from + condition + suffix
+		query := "INSERT INTO $T (conversation, seq, last_seq, created_ms) SELECT v.column2, v.column3, v.column4, ? FROM " + from + condition + suffix
 		args = slices.Concat([]any{time.Now().UnixMilli()}, args, values)
 		result, err := tx.ExecContext(ctx, l.sql(query), args...)
 		if err != nil {

@@ -11,10 +11,9 @@ import (
 
 // This file ends a transaction whose connection hangs or is slow, because its locks could stop other appends.
 //
-// A writer can pass fewer than fenceWidth absent numbers, and must void a longer gap, which fails on a locked row. Nor can it
-// use a number whose void is locked. Voids, and many rows of one conversation, therefore get the strict idle limit. Writers
-// can pass a few messages, but the batches that repeat one hold new numbers while they wait, so those get the hang limit.
-// Callbacks and purges may take any time.
+// A writer can pass fewer than fenceWidth locked numbers; see locked.go. It cannot use a number whose void is locked.
+// Voids, and many rows of one conversation, therefore get the strict idle limit. A few messages keep only their readers
+// and their retries waiting, so those get the hang limit. Callbacks and purges may take any time.
 
 // strictLimit allows for the three round trips that may follow an insert. The server counts each as idle time.
 func (l *Log) strictLimit() time.Duration { return l.hungAfter() / 3 }
@@ -41,8 +40,7 @@ func (l *Log) fenceApart(ctx context.Context, t *ticket) error {
 	if !needed {
 		return nil
 	}
-	// An append does not queue behind the readers' voids.
-	return l.write(ctx, l.strictLimit(), l.voidStatements(ctx, []span{{position{t.conversation, t.below + 1}, t.seq - 1}}), nil)
+	return l.voidAsWriter(ctx, position{t.conversation, t.seq - 1}, true)
 }
 
 // pace is what a Log has seen of its link's speed. If the whole link or the server is slow, fixed limits would end every attempt.
@@ -50,24 +48,60 @@ type pace struct {
 	// roundTrip is that of the latest transaction with a limit.
 	roundTrip atomic.Int64
 	// slow is when the repeat of an expired transaction was last slow too.
-	slow atomic.Pointer[time.Time]
+	slow moment
+	// raced is when a transaction last got a rival, unless a quick repeat has since shown that one connection was the cause.
+	raced moment
 }
+
+type moment struct{ atomic.Pointer[time.Time] }
+
+func (m *moment) isRecent() bool {
+	at := m.Load()
+	return at != nil && time.Since(*at) < time.Minute
+}
+
+// requestsMax is the most round trips of a transaction's usual statements.
+const requestsMax = 8
 
 // limit sets the idle limit of a transaction that has just begun. It is three times as long for a minute after a slow repeat.
 // It also allows for a slow BEGIN, unless the previous one was quick, because then only this connection is slow.
-func (p *pace) limit(t *transaction, idleMax time.Duration) {
-	if slow := p.slow.Load(); slow != nil && time.Since(*slow) < time.Minute {
+//
+// It returns the time after which the statements are overdue.
+func (p *pace) limit(t *transaction, idleMax time.Duration) time.Duration {
+	if p.slow.isRecent() {
 		idleMax *= 3
 	}
-	previous := cmp.Or(time.Duration(p.roundTrip.Swap(int64(t.roundTrip))), t.roundTrip)
-	t.idleMax = min(max(idleMax, 3*min(previous, t.roundTrip)), time.Hour)
+	usual := min(t.roundTrip, cmp.Or(time.Duration(p.roundTrip.Swap(int64(t.roundTrip))), t.roundTrip))
+	t.idleMax = min(max(idleMax, 3*usual), time.Hour)
 	t.expires = time.Now().Add(t.idleMax)
+	return t.idleMax + requestsMax*usual
 }
+
+// repeated notes how the repeat or the rival of a transaction has ended.
+func (p *pace) repeated(slow bool, err error) {
+	if slow {
+		p.slow.Store(new(time.Now()))
+	} else if err == nil {
+		p.raced.Store(nil)
+	}
+}
+
+// allowsRival allows one useless rival a minute, because they only add load if the server is slow.
+func (p *pace) allowsRival() bool {
+	if p.raced.isRecent() {
+		return false
+	}
+	p.raced.Store(new(time.Now()))
+	return true
+}
+
+// isStrict reports whether a transaction has the strict limit, and that has not grown.
+func (l *Log) isStrict(t *transaction) bool { return t.idleMax > 0 && t.idleMax < 2*l.strictLimit() }
 
 // queryContext applies the strict limit to a query on MySQL, whose server counts only whole seconds. The driver
 // then closes the connection. The server's work counts too, so a long list of arguments gets more time.
 func (l *Log) queryContext(ctx context.Context, t *transaction, args int) (context.Context, context.CancelFunc) {
-	if l.cfg.Dialect != MySQL || t.idleMax == 0 || t.idleMax >= 2*l.strictLimit() {
+	if l.cfg.Dialect != MySQL || !l.isStrict(t) {
 		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, t.idleMax+time.Duration(args)*time.Millisecond)

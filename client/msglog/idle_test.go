@@ -26,6 +26,33 @@ func TestIdleLimitAdaptsToTheLinkButNotToOneConnection(t *testing.T) {
 	}
 }
 
+func TestRivalsStopWhileTheyAreUseless(t *testing.T) {
+	var p pace
+	allows := func(want bool) {
+		t.Helper()
+		if got := p.allowsRival(); got != want {
+			t.Errorf("got %v", got)
+		}
+	}
+	allows(true)
+	allows(false)
+	p.repeated(false, errFenced)
+	allows(false)
+	p.repeated(false, nil)
+	allows(true)
+	p.repeated(true, nil)
+	allows(false)
+	p.raced.Store(new(time.Now().Add(-time.Minute)))
+	allows(true)
+}
+
+// The requests of a distant database add up without making its statements overdue.
+func TestStatementsGetTheirRoundTrips(t *testing.T) {
+	if got := new(pace).limit(&transaction{roundTrip: 100 * time.Millisecond}, time.Second); got != 1800*time.Millisecond {
+		t.Errorf("got %v", got)
+	}
+}
+
 // MySQL's driver cannot tell a slow connection from the server's work on a check of many conversations.
 func TestLongQueryGetsMoreThanTheStrictLimit(t *testing.T) {
 	log, err := New(nil, Config{Dialect: MySQL})

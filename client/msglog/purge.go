@@ -39,5 +39,5 @@ func (l *Log) purge(ctx context.Context, conversation string, through int64) (er
 		_, err := tx.ExecContext(ctx, l.sql("DELETE FROM $T WHERE conversation = ? AND seq > 0 AND seq <= ?"), conversation, floor)
 		return err
 	}
-	return l.retry(ctx, func() error { return l.write(ctx, 0, statements, nil) })
+	return l.retry(ctx, func() error { return l.writeUnlimited(ctx, statements, nil) })
 }

@@ -27,6 +27,7 @@ const (
 	conversationSemaphore                      // the calls' own deliveries to one conversation
 	fanOutSemaphore                            // their deliveries to several conversations that begin with one message ID
 	admissionSemaphore                         // the deliveries between allocation and the first transaction
+	lastingSemaphore                           // the deliveries that have found a lasting lock in one conversation, without a limit
 	lockedSemaphore                            // the attempts of the deliveries that have met a lock in one conversation
 	absentSemaphore                            // the readers that wait for one absent number
 	voidSemaphore                              // the readers' void attempts in one conversation
@@ -72,6 +73,13 @@ func enter(ctx context.Context, key semaphoreKey, slots int) (g *semaphore, leav
 		forget()
 		return nil, nil, ctx.Err()
 	}
+}
+
+// isInUse reports whether a goroutine holds a semaphore, or waits for it.
+func isInUse(key semaphoreKey) bool {
+	semaphores.Lock()
+	defer semaphores.Unlock()
+	return semaphores.byKey[key] != nil
 }
 
 // enterFor is like enter, but frees the slot after a time, so that a holder whose connection hangs does not keep it.

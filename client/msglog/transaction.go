@@ -27,20 +27,65 @@ const cleanupTimeout = 2 * time.Second
 // errCallbackPanicked ends the transaction of a callback that has not returned.
 var errCallbackPanicked = errors.New("the callback has panicked")
 
-// write runs the Log's statements and then the application's callback, which may be nil, in one
-// transaction. The statements wait only briefly for locks; see isLocked. The callback runs in the caller's
-// goroutine, and with the connection's own settings.
+// write runs the Log's statements in one transaction. They wait only briefly for locks; see isLocked.
+// It returns when ctx ends. A commit that has begun then goes on; see connection.go.
 //
-// Unless idleMax is 0, it limits the idle time; see idle.go. If that ends the transaction, write repeats it with a longer limit.
+// idleMax limits the idle time; see idle.go. If that ends the transaction, write repeats it with a longer limit.
 //
-// write returns when ctx ends. A commit that has begun then goes on; see connection.go.
-func (l *Log) write(ctx context.Context, idleMax time.Duration, statements func(*transaction) error, callback func(*sql.Tx) error) error {
+// A slow insert could take its locks just before the other writers would have voided its numbers, and then block them
+// further. Overdue statements therefore get a rival, which inserts the same rows. At most one of the two can store them.
+func (l *Log) write(ctx context.Context, idleMax time.Duration, statements func(*transaction) error) error {
+	if l.cfg.Dialect == SQLite {
+		return l.writeUnlimited(ctx, statements, nil)
+	}
 	t, err := l.begin(ctx)
 	if err != nil {
 		return err
 	}
-	if idleMax > 0 && l.cfg.Dialect != SQLite {
-		l.pace.limit(t, idleMax)
+	overdue, outcome := time.NewTimer(l.pace.limit(t, idleMax)), make(chan error, 1)
+	go func() {
+		err := l.withShortLockWait(ctx, t, statements, false)
+		overdue.Stop()
+		outcome <- t.end(cmp.Or(err, ctx.Err()))
+	}()
+	repeat := func() error {
+		start := time.Now()
+		err := l.write(ctx, 3*t.idleMax, statements)
+		l.pace.repeated(time.Since(start) > t.idleMax, err)
+		return err
+	}
+	var rival chan error
+	for {
+		select {
+		case <-overdue.C:
+			if l.isStrict(t) && !l.hasOneConnection() && l.pace.allowsRival() {
+				rival = make(chan error, 1)
+				go func(rival chan<- error) { rival <- repeat() }(rival)
+			}
+		case err := <-rival:
+			if rival = nil; err == nil {
+				return nil
+			}
+		case err := <-outcome:
+			switch {
+			case err == nil || rival != nil && <-rival == nil:
+				return nil
+			case ctx.Err() == nil && !t.expires.IsZero() && time.Now().After(t.expires):
+				return repeat()
+			}
+			return err
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// writeUnlimited is like write for a transaction that may take any time. The application's callback, which may be nil,
+// follows the statements. It runs in the caller's goroutine, and with the connection's own settings.
+func (l *Log) writeUnlimited(ctx context.Context, statements func(*transaction) error, callback func(*sql.Tx) error) error {
+	t, err := l.begin(ctx)
+	if err != nil {
+		return err
 	}
 	inserted, called, outcome := make(chan struct{}), make(chan error, 2), make(chan error, 1)
 	go func() {
@@ -53,10 +98,7 @@ func (l *Log) write(ctx context.Context, idleMax time.Duration, statements func(
 				t.leave() // A slow callback keeps no other conversation waiting.
 			}
 			close(inserted)
-			select {
-			case err = <-called:
-			case <-ctx.Done(): // The transaction ends even if the callback hangs.
-			}
+			err = l.awaitCallback(ctx, t, called)
 			t.unwatch = l.watch(t.leave)
 		}
 		outcome <- t.end(cmp.Or(err, ctx.Err()))
@@ -68,15 +110,27 @@ func (l *Log) write(ctx context.Context, idleMax time.Duration, statements func(
 			err = callback(t.Tx)
 			called <- err
 		case failure := <-outcome:
-			if now := time.Now(); failure != nil && ctx.Err() == nil && !t.expires.IsZero() && now.After(t.expires) {
-				failure = l.write(ctx, 3*t.idleMax, statements, callback)
-				if end := time.Now(); end.Sub(now) > t.idleMax {
-					l.pace.slow.Store(&end)
-				}
-			}
 			return cmp.Or(err, failure)
 		case <-ctx.Done():
 			return cmp.Or(err, ctx.Err())
+		}
+	}
+}
+
+// awaitCallback returns the callback's result. A pool's only connection is watched while it runs one of the callback's statements.
+func (l *Log) awaitCallback(ctx context.Context, t *transaction, called <-chan error) error {
+	for {
+		select {
+		case err := <-called:
+			return err
+		case <-ctx.Done(): // The transaction ends even if the callback hangs.
+			return ctx.Err()
+		case <-time.After(l.stall()):
+			if l.hasOneConnection() {
+				unwatch := l.watch(t.leave)
+				_ = t.conn.Raw(func(any) error { return nil }) // It waits for the driver.
+				unwatch()
+			}
 		}
 	}
 }

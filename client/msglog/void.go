@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // All readers void absent numbers with Log.void. They differ in what they do if a writer has locked one:
@@ -19,11 +20,6 @@ func (s span) rows() int { return int(min(s.last-s.seq, fenceWidth)) + 1 }
 // void marks runs of absent numbers as unused, all or none. A short run leaves the rows alone that have
 // appeared in it. A long one must end at a number that seqsvr issued, and is voided as by that number's writer.
 func (l *Log) void(ctx context.Context, absent []span) error {
-	return l.writeVoids(ctx, l.voidStatements(ctx, absent))
-}
-
-// voidStatements is void for a caller that makes the transaction itself.
-func (l *Log) voidStatements(ctx context.Context, absent []span) func(*transaction) error {
 	sorted := slices.SortedFunc(slices.Values(absent), func(a, b span) int { return a.compare(b.position) })
 	var numbers []span
 	var ends []ticket
@@ -38,7 +34,7 @@ func (l *Log) voidStatements(ctx context.Context, absent []span) func(*transacti
 			numbers = append(numbers, following(run.conversation, run.seq-1, int64(run.rows()))...)
 		}
 	}
-	return func(tx *transaction) error {
+	return l.writeVoids(ctx, func(tx *transaction) error {
 		if err := l.failIfLocked(ctx, tx, inFirstConversation); err != nil {
 			return err
 		}
@@ -50,7 +46,7 @@ func (l *Log) voidStatements(ctx context.Context, absent []span) func(*transacti
 			return err
 		}
 		return l.insert(ctx, tx, ends)
-	}
+	})
 }
 
 // ErrHiddenRow means that a number has a row that the reader cannot select, so the reader cannot pass it.
@@ -91,41 +87,65 @@ func (l *Log) checkCovered(ctx context.Context, tx *transaction, numbers []span)
 
 // voidUnused voids the numbers that writers have given up. It does not end with ctx. If it fails, readers
 // void the numbers after the grace period.
-//
-// A placeholder must obey the same rules as a message (see fence.go). voidUnused therefore skips the numbers that are
-// taken, or that follow a long gap which this writer may not void yet. A placeholder inside a long gap would let a slow
-// writer store the next number.
 func (l *Log) voidUnused(ctx context.Context, unused []ticket) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(cleanupTimeout, l.hungAfter())) // The appends wait for it.
 	defer cancel()
-	slices.SortFunc(unused, func(a, b ticket) int { return a.compare(b.position) })
-	unused = joined(unused)
-	ends := make([]span, len(unused))
-	for i, t := range unused {
-		ends[i] = t.end()
-	}
-	// The range below may be about to commit, so the first attempt takes the numbers that have to wait too.
-	waits := true
 	_ = l.retry(ctx, func() error {
+		if err := l.voidRanges(ctx, unused, l.stall()); !errors.Is(err, errGapStays) {
+			return err
+		}
+		return nil
+	})
+}
+
+var errGapStays = errors.New("the numbers follow a long gap")
+
+// voidRanges voids a writer's own numbers, unless they are taken.
+//
+// A placeholder must obey the same rules as a message (see fence.go), because inside a long gap it would let a slow
+// writer store the next number. The numbers after such a gap therefore wait, until no lower row has appeared for patience.
+func (l *Log) voidRanges(ctx context.Context, ranges []ticket, patience time.Duration) error {
+	ranges = joined(slices.SortedFunc(slices.Values(ranges), func(a, b ticket) int { return a.compare(b.position) }))
+	for moved := time.Now(); ; _ = pause(ctx, moved) {
+		ends := make([]span, len(ranges))
+		for i, t := range ranges {
+			ends[i] = t.end()
+		}
 		found, err := l.neighborsOf(ctx, pool{l}, ends)
 		if err != nil {
 			return err
 		}
-		var free []ticket
-		for i, t := range unused {
-			if t.neighbors = found[i]; t.inHistory || t.below >= t.last {
-				continue
+		var free, waiting []ticket
+		for i, t := range ranges {
+			if found[i].below != t.below {
+				moved = time.Now()
 			}
-			if t.seq = max(t.seq, t.below+1); waits || !t.mustWait() {
+			t.neighbors, t.seq = found[i], max(t.seq, found[i].below+1)
+			switch {
+			case t.inHistory || t.seq > t.last:
+			case t.mustWait():
+				waiting = append(waiting, t)
+			default:
 				free = append(free, t)
 			}
 		}
-		if len(free) == 0 {
-			return nil
+		if len(free) > 0 {
+			err = l.writeVoids(ctx, func(tx *transaction) error { return l.insert(ctx, tx, free) })
+			moved = time.Now()
 		}
-		waits = false
-		return l.writeVoids(ctx, func(tx *transaction) error { return l.insert(ctx, tx, free) })
-	})
+		if ranges = waiting; err != nil || len(waiting) == 0 {
+			return err
+		}
+		if time.Since(moved) >= patience {
+			return errGapStays
+		}
+	}
+}
+
+// voidAsWriter voids one number for an append, which does not queue behind the readers' voids.
+func (l *Log) voidAsWriter(ctx context.Context, p position, voidGap bool) error {
+	void := []ticket{{span: span{p, p.seq}, voidGap: voidGap}}
+	return l.write(ctx, l.strictLimit(), func(tx *transaction) error { return l.insert(ctx, tx, void) })
 }
 
 // voidWhenUnlocked voids ascending runs of one conversation. On success at least the first number has a row.
@@ -165,7 +185,7 @@ func (l *Log) writeVoids(ctx context.Context, statements func(*transaction) erro
 		return err
 	}
 	defer leave()
-	return l.write(ctx, l.strictLimit(), statements, nil)
+	return l.write(ctx, l.strictLimit(), statements)
 }
 
 // failIfLocked spares MySQL 8 its shortest lock wait of a second, during which the void attempts of

@@ -52,11 +52,16 @@ type socket struct {
 	net.Conn
 	link     *link
 	inserted atomic.Bool
+	// mute drops all requests.
+	mute atomic.Bool
 }
 
 func (s *socket) Write(request []byte) (int, error) {
 	if bytes.Contains(request, []byte("INSERT INTO")) {
 		s.inserted.Store(true)
+	}
+	if s.mute.Load() {
+		return len(request), nil
 	}
 	if before := s.link.before.Load(); before != nil {
 		(*before)(request)
@@ -191,6 +196,9 @@ func TestOneSlowOrHungConnectionBlocksNoOtherAppend(t *testing.T) {
 			"a slow link costs one connection":            {8, longGrace, (*link).slowEverywhere},
 			"each of two slow connections is given up":    {8, 9 * time.Second, (*link).slowTwice},
 			"a slow check keeps the only connection":      {1, 3 * time.Second, (*link).slowCheck},
+			"a late insert gets a rival":                  {8, time.Second, (*link).hungInsert},
+			"a callback hangs on the only connection":     {1, time.Second, (*link).hungCallbackStatement},
+			"the only connection hangs at its handover":   {1, time.Second, (*link).hungHandover},
 			"a slow void is repeated":                     {8, longGrace, (*link).slowVoid},
 			"a slow failure keeps its connection":         {8, longGrace, (*link).slowFailure},
 			"a repeat gets a longer limit":                {8, time.Second, (*link).slowerThanTheHangLimit},
@@ -254,7 +262,7 @@ func (l *link) slowVoid() {
 	l.hasGivenUp(1)
 }
 
-// The insert fails on a duplicate after the strict limit. It must not be repeated as it was.
+// The insert fails on a duplicate after the strict limit, as its rival has. It must not be repeated as it was.
 func (l *link) slowFailure() {
 	l.stores(entries("room", 1))
 	var delayed atomic.Bool
@@ -264,14 +272,67 @@ func (l *link) slowFailure() {
 			inserts.Add(1)
 		}
 		if bytes.HasPrefix(request[min(5, len(request)):], []byte("SET ")) && bytes.Contains(request, []byte("lock_")) && !delayed.Swap(true) {
-			notify.Pause(l.ctx, slowRequest)
+			notify.Pause(l.ctx, 2*slowRequest)
 		}
 	}))
 	_, err := l.log.AppendBatch(l.ctx, entries("room", 16))
 	must(l, err)
 	l.hasGivenUp(0)
-	if n := inserts.Load(); n != 2 {
-		l.Errorf("%d inserts, want one with the duplicate and one without", n)
+	if n := inserts.Load(); n != 3 {
+		l.Errorf("%d inserts, want two with the duplicate and one without", n)
+	}
+}
+
+// Each batch is stored while its first insert is still held. That insert then stores nothing.
+func (l *link) hungInsert() {
+	for _, room := range []string{"first", "second"} {
+		stored := make(chan struct{})
+		finish := l.hang("INSERT INTO", func() error {
+			defer close(stored)
+			receipts, err := l.log.AppendBatch(l.ctx, entries(room, 40))
+			if err == nil && receipts[0] != (msglog.Receipt{Seq: 1}) {
+				err = fmt.Errorf("got %+v", receipts[0])
+			}
+			return err
+		})
+		<-stored
+		must(l, finish())
+		testenv.Eventually(l, testTimeout, "the pool is idle", func() bool { return l.db.Stats().InUse == 0 })
+		l.has(room, ids(40)...)
+	}
+}
+
+func (l *link) hungCallbackStatement() {
+	finish := l.hang("SELECT 'outbox'", func() error {
+		_, err := l.log.AppendWith(l.ctx, "hung", "0", nil, func(tx *sql.Tx, _ int64) error {
+			_, err := tx.Exec("SELECT 'outbox'")
+			return err
+		})
+		return err
+	})
+	l.stores(entries("room", 1))
+	if limit := l.db.Stats().MaxOpenConnections; limit != 2 {
+		l.Errorf("the pool's limit is %d", limit)
+	}
+	must(l, finish())
+	l.has("hung", "0")
+}
+
+// pgx tests the connection, because the application has had it for over a second.
+func (l *link) hungHandover() {
+	if l.cfg.Dialect != msglog.PostgreSQL {
+		return
+	}
+	conn, err := l.db.Conn(l.ctx)
+	must(l, err)
+	only := l.latest.Load()
+	time.AfterFunc(1300*time.Millisecond, func() {
+		only.mute.Store(true)
+		conn.Close()
+	})
+	l.stores(entries("room", 1))
+	if l.latest.Load() == only {
+		l.Error("the log has kept the connection")
 	}
 }
 
