@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // Authority is a test cluster's CA, with its files in a temporary directory.
@@ -28,14 +29,11 @@ func New(t testing.TB, cluster string) *Authority {
 func NewValidFor(t testing.TB, cluster string, valid time.Duration) *Authority {
 	t.Helper()
 	pem, err := certs.NewAuthority(cluster, valid)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testenv.Must(t, err)
 	a := &Authority{t: t, dir: t.TempDir()}
 	f := a.Write("ca", pem)
-	if a.Authority, err = certs.OpenAuthority(f.Cert, f.Key); err != nil {
-		t.Fatal(err)
-	}
+	a.Authority, err = certs.OpenAuthority(f.Cert, f.Key)
+	testenv.Must(t, err)
 	return a
 }
 
@@ -45,9 +43,7 @@ func (a *Authority) Write(name string, pem certs.PEM) certs.Files {
 	at := filepath.Join(a.dir, name)
 	f := certs.Files{Cert: at + ".crt", Key: at + ".key", CA: filepath.Join(a.dir, "ca.crt")}
 	for path, b := range map[string][]byte{f.Cert: pem.Cert, f.Key: pem.Key} {
-		if err := os.WriteFile(path, b, 0o600); err != nil {
-			a.t.Fatal(err)
-		}
+		testenv.Must(a.t, os.WriteFile(path, b, 0o600))
 	}
 	return f
 }
@@ -65,9 +61,7 @@ func (a *Authority) Files(node string) certs.Files { return a.filesAt(node, "127
 func (a *Authority) filesAt(node string, hosts ...string) certs.Files {
 	a.t.Helper()
 	pem, err := a.Node(node, hosts, time.Hour)
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	testenv.Must(a.t, err)
 	return a.Write(node, pem)
 }
 
@@ -78,9 +72,7 @@ func (a *Authority) Own(node string) *certs.Own { return a.OwnAt(node, "127.0.0.
 func (a *Authority) OwnAt(node string, hosts ...string) *certs.Own {
 	a.t.Helper()
 	o, err := certs.Open(a.filesAt(node, hosts...), a.Cluster(), node, nil)
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	testenv.Must(a.t, err)
 	return o
 }
 
@@ -88,18 +80,14 @@ func (a *Authority) OwnAt(node string, hosts ...string) *certs.Own {
 func (a *Authority) PEM() []byte {
 	a.t.Helper()
 	b, err := os.ReadFile(filepath.Join(a.dir, "ca.crt"))
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	testenv.Must(a.t, err)
 	return b
 }
 
 // Trust replaces the CA certificates that the test's nodes trust.
 func (a *Authority) Trust(pem []byte) {
 	a.t.Helper()
-	if err := os.WriteFile(filepath.Join(a.dir, "ca.crt"), pem, 0o600); err != nil {
-		a.t.Fatal(err)
-	}
+	testenv.Must(a.t, os.WriteFile(filepath.Join(a.dir, "ca.crt"), pem, 0o600))
 }
 
 // Client returns a TLS configuration that trusts the CA, and presents the given client certificate,
@@ -107,15 +95,11 @@ func (a *Authority) Trust(pem []byte) {
 func (a *Authority) Client(show ...certs.PEM) *tls.Config {
 	a.t.Helper()
 	roots, err := certs.Roots(filepath.Join(a.dir, "ca.crt"))
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	testenv.Must(a.t, err)
 	c := &tls.Config{RootCAs: roots}
 	for _, pem := range show {
 		pair, err := tls.X509KeyPair(pem.Cert, pem.Key)
-		if err != nil {
-			a.t.Fatal(err)
-		}
+		testenv.Must(a.t, err)
 		// Always send the certificate, even if the server does not trust its CA.
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
@@ -127,8 +111,6 @@ func (a *Authority) Client(show ...certs.PEM) *tls.Config {
 func (a *Authority) Of(user string, valid time.Duration) certs.PEM {
 	a.t.Helper()
 	pem, err := a.User(user, valid)
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	testenv.Must(a.t, err)
 	return pem
 }

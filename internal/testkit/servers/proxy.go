@@ -20,9 +20,7 @@ type Proxy struct {
 func ListenProxy(t testing.TB, host string) *Proxy {
 	t.Helper()
 	listener, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	p := &Proxy{listener: listener}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	t.Cleanup(p.Close)

@@ -43,9 +43,7 @@ func StartRedis(t testing.TB, options ...string) *Redis {
 // run starts the process, and reports whether it became ready before exiting.
 func (s *Redis) run() bool {
 	s.cmd = exec.Command("redis-server", s.args...)
-	if err := s.cmd.Start(); err != nil {
-		s.t.Fatal(err)
-	}
+	must(s.t, s.cmd.Start())
 	s.over = make(chan struct{})
 	go func() {
 		defer close(s.over)

@@ -55,9 +55,7 @@ func (f *Golden) Check(name string, got []byte) []byte {
 	delete(f.unchecked, name)
 	switch {
 	case !pinned && os.Getenv("SEQ_GOLDEN") == "add":
-		if err := f.add(name, got); err != nil {
-			f.t.Fatal(err)
-		}
+		Must(f.t, f.add(name, got))
 		return got
 	case !pinned:
 		f.t.Errorf("%s: %s is not pinned: run the test with SEQ_GOLDEN=add", f.path, name)

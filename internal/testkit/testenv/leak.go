@@ -34,13 +34,9 @@ func IgnoreKitex() []goleak.Option {
 func Dial(t *testing.T, addr string) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	Must(t, err)
 	t.Cleanup(func() { c.Close() })
-	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
-		t.Fatal(err)
-	}
+	Must(t, c.SetDeadline(time.Now().Add(10*time.Second)))
 	return c
 }
 
