@@ -15,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/chaos/sim/random"
 	"github.com/seqsvr/seqsvr/internal/clock"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -204,9 +205,7 @@ func (c *Cluster) startAllocSlowly(id string, slow time.Duration, abort <-chan s
 	if slow > 0 {
 		// Start meets and reports the same error.
 		cfg.Resumption, _ = allocsvr.Resume(cfg, 0)
-		select {
-		case <-time.After(slow):
-		case <-abort:
+		if !notify.PauseUnless(abort, slow) {
 			c.net.Kill(p, false)
 			_ = cfg.Resumption.Close()
 			return

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -117,14 +118,7 @@ func (w *ownershipChecker) inspectKey(i int) {
 }
 
 func (w *ownershipChecker) watch(stop <-chan struct{}) {
-	t := time.NewTicker(ownershipCheckInterval)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-			w.inspect()
-		case <-stop:
-			return
-		}
+	for notify.PauseUnless(stop, ownershipCheckInterval) {
+		w.inspect()
 	}
 }

@@ -6,13 +6,16 @@ import (
 )
 
 // Pause sleeps for d. It returns false if ctx ends first.
-func Pause(ctx context.Context, d time.Duration) bool {
+func Pause(ctx context.Context, d time.Duration) bool { return PauseUnless(ctx.Done(), d) }
+
+// PauseUnless sleeps for d. It returns false if stop is closed first.
+func PauseUnless(stop <-chan struct{}, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-t.C:
 		return true
-	case <-ctx.Done():
+	case <-stop:
 		return false
 	}
 }

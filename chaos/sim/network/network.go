@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/chaos/sim/journal"
 	"github.com/seqsvr/seqsvr/chaos/sim/random"
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // Errors of the simulated network. Only ErrRefused guarantees that the request did not reach its
@@ -431,19 +432,7 @@ func (n *Network) await(c <-chan struct{}) bool {
 	}
 }
 
-func (n *Network) sleep(d time.Duration) bool {
-	if d <= 0 {
-		return true
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-n.down:
-		return false
-	}
-}
+func (n *Network) sleep(d time.Duration) bool { return d <= 0 || notify.PauseUnless(n.down, d) }
 
 type describe struct{ m *Message }
 

@@ -167,7 +167,7 @@ func newPace(c *config, caller int, start time.Time) *pace {
 func (p *pace) next(stop <-chan struct{}) time.Time {
 	due := p.due
 	p.due = due.Add(p.every)
-	if d := time.Until(due); d > 0 && !wait(d, stop) {
+	if d := time.Until(due); d > 0 && !notify.PauseUnless(stop, d) {
 		return time.Time{}
 	}
 	return due
@@ -227,19 +227,8 @@ func (w *worker) check(keys []int) {
 type backOff int
 
 func (b *backOff) pause(stop <-chan struct{}) {
-	wait(backoff.Policy{First: time.Millisecond, Longest: 100 * time.Millisecond}.Delay(int(*b)), stop)
+	notify.PauseUnless(stop, backoff.Policy{First: time.Millisecond, Longest: 100 * time.Millisecond}.Delay(int(*b)))
 	*b++
-}
-
-func wait(d time.Duration, stop <-chan struct{}) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-stop:
-		return false
-	}
 }
 
 func (m *measurement) failedWith(err error) {

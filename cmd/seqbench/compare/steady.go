@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/bench"
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 const (
@@ -167,10 +168,8 @@ func (r *steadyRun) measureFull(ctx context.Context) error {
 func (r *steadyRun) awaitFlushes(ctx context.Context, done <-chan struct{}) error {
 	o, began := r.box.steady, time.Now()
 	for time.Since(began) < o.duration || r.store.flushes() < o.flushes {
-		select {
-		case <-done:
+		if !notify.PauseUnless(done, scrapeEvery) {
 			return r.store.sample(ctx)
-		case <-time.After(scrapeEvery):
 		}
 		if err := r.store.sample(ctx); err != nil {
 			return err
