@@ -41,11 +41,16 @@ var handoverSteps = []handoverStep{
 	{"reply to the acceptance", replyTo(state.OpAccept), newOwner},
 }
 
-func directiveWith(has func(*seqpb.Directive) bool) func(*network.Message) bool {
+// carries matches a message if its body is a Body that passes the test.
+func carries[Body any](is func(Body) bool) func(*network.Message) bool {
 	return func(m *network.Message) bool {
-		down, ok := m.Body.(*seqpb.SessionDown)
-		return ok && down.Directive != nil && has(down.Directive)
+		body, ok := m.Body.(Body)
+		return ok && is(body)
 	}
+}
+
+func directiveWith(has func(*seqpb.Directive) bool) func(*network.Message) bool {
+	return carries(func(m *seqpb.SessionDown) bool { return m.Directive != nil && has(m.Directive) })
 }
 
 func requestWith(kind state.OpKind) func(*network.Message) bool {

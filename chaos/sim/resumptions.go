@@ -12,28 +12,14 @@ import (
 // resumptionSteps are the messages with which a restarted AllocSvr resumes its session. It verifies its
 // arena after the reply to the claim, and adopts it after the welcome.
 var resumptionSteps = []handoverStep{
-	{name: "claim", is: sentUp(func(m *seqpb.SessionUp) bool { return m.Hello.GetClaimMs() != 0 })},
-	{name: "reply to the claim", is: sentDown(func(m *seqpb.SessionDown) bool { return m.ClaimAgainMs != 0 })},
+	{name: "claim", is: carries(func(m *seqpb.SessionUp) bool { return m.Hello.GetClaimMs() != 0 })},
+	{name: "reply to the claim", is: carries(func(m *seqpb.SessionDown) bool { return m.ClaimAgainMs != 0 })},
 	{name: "bootstrap check", is: func(m *network.Message) bool { _, ok := m.Body.(*seqpb.FoundingRequest); return ok }},
-	{name: "handshake", is: sentUp(func(m *seqpb.SessionUp) bool { return m.Hello != nil && m.Hello.ClaimMs == 0 })},
-	{name: "welcome", is: sentDown(func(m *seqpb.SessionDown) bool { return m.Welcome != nil })},
-	{name: "first heartbeat", is: sentUp(func(m *seqpb.SessionUp) bool { return m.Heartbeat != nil })},
-	{name: "directive", is: sentDown(func(m *seqpb.SessionDown) bool { return m.Directive != nil })},
-	{name: "first renewal", is: sentDown(func(m *seqpb.SessionDown) bool { return m.Ack != nil })},
-}
-
-func sentUp(is func(*seqpb.SessionUp) bool) func(*network.Message) bool {
-	return func(m *network.Message) bool {
-		up, ok := m.Body.(*seqpb.SessionUp)
-		return ok && is(up)
-	}
-}
-
-func sentDown(is func(*seqpb.SessionDown) bool) func(*network.Message) bool {
-	return func(m *network.Message) bool {
-		down, ok := m.Body.(*seqpb.SessionDown)
-		return ok && is(down)
-	}
+	{name: "handshake", is: carries(func(m *seqpb.SessionUp) bool { return m.Hello != nil && m.Hello.ClaimMs == 0 })},
+	{name: "welcome", is: carries(func(m *seqpb.SessionDown) bool { return m.Welcome != nil })},
+	{name: "first heartbeat", is: carries(func(m *seqpb.SessionUp) bool { return m.Heartbeat != nil })},
+	{name: "directive", is: carries(func(m *seqpb.SessionDown) bool { return m.Directive != nil })},
+	{name: "first renewal", is: carries(func(m *seqpb.SessionDown) bool { return m.Ack != nil })},
 }
 
 // resumeUntil starts a crashed AllocSvr, which needs the time slow before its handshake. At the given

@@ -20,15 +20,10 @@ var takeoverSteps = []handoverStep{
 	{name: "page", is: isGrantedPage},
 }
 
-func isGrantedScan(m *network.Message) bool {
-	q, ok := m.Body.(*seqpb.ReadRequest)
-	return ok && q.Granted != nil
-}
-
-func isGrantedPage(m *network.Message) bool {
-	rep, ok := m.Body.(*seqpb.ReadReply)
-	return ok && rep.Granted != nil
-}
+var (
+	isGrantedScan = carries(func(q *seqpb.ReadRequest) bool { return q.Granted != nil })
+	isGrantedPage = carries(func(rep *seqpb.ReadReply) bool { return rep.Granted != nil })
+)
 
 // injectBrokenTakeover loses an AllocSvr's machine. At one step of the takeover, it delays that step's
 // message or kills the new owner.
