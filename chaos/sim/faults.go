@@ -372,7 +372,7 @@ func (x *nemesis) partition(name, id string, others []string, direction int, d t
 	end := x.begin(history.Fault{Name: name, Node: id, Losses: 1}, id)
 	x.c.cutOff(id, others, direction)
 	x.later(d, func() {
-		x.c.join(id, others)
+		eachLink(x.c.net.Heal, []string{id}, others)
 		end()
 	})
 }
@@ -407,9 +407,12 @@ func (c *Cluster) cutOff(id string, others []string, direction int) {
 	}
 }
 
-func (c *Cluster) join(id string, others []string) {
-	for _, o := range others {
-		c.net.Heal(id, o)
-		c.net.Heal(o, id)
+// eachLink cuts or heals the links between two groups of hosts, in both directions.
+func eachLink(change func(from, to string), these, those []string) {
+	for _, a := range these {
+		for _, b := range those {
+			change(a, b)
+			change(b, a)
+		}
 	}
 }

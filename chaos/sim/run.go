@@ -267,10 +267,7 @@ func (c *Cluster) dialClients() ([]*client.Client, error) {
 }
 
 func (c *Cluster) dial(host string, no uint64, more ...client.Option) (*client.Client, error) {
-	var servers []string
-	for _, id := range c.allocIDs() {
-		servers = append(servers, rpcAddr(id))
-	}
+	servers := rpcAddrs(c.allocIDs())
 	ctx, cancel := context.WithTimeout(context.Background(), c.opt.Patience)
 	defer cancel()
 	for {

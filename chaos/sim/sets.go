@@ -231,9 +231,7 @@ func injectPartitionSets(x *nemesis) bool {
 		x.c.cutOff(id, x.c.sets[1].machines, dir)
 	}
 	x.later(d, func() {
-		for _, id := range x.c.sets[0].machines {
-			x.c.join(id, x.c.sets[1].machines)
-		}
+		eachLink(x.c.net.Heal, x.c.sets[0].machines, x.c.sets[1].machines)
 		end()
 	})
 	return true

@@ -186,27 +186,19 @@ func injectLostWrites(x *nemesis) bool {
 	others := slices.DeleteFunc(slices.Clone(x.c.members(set)), func(id string) bool { return id == leader })
 	informed, uninformed := others[:(len(others)+1)/2], others[(len(others)+1)/2:]
 	end := x.begin(history.Fault{Name: "lost-writes", Node: leader}, set.machines...)
-	links := func(change func(from, to string), these, those []string) {
-		for _, a := range these {
-			for _, b := range those {
-				change(a, b)
-				change(b, a)
-			}
-		}
-	}
-	links(x.c.net.Cut, []string{leader}, uninformed)
-	links(x.c.net.Cut, informed, uninformed)
+	eachLink(x.c.net.Cut, []string{leader}, uninformed)
+	eachLink(x.c.net.Cut, informed, uninformed)
 	x.c.stores[leader].speed.slowBy(hung)
 	x.later(unwritten, func() {
 		defer end()
 		x.c.crashStore(leader, true)
 		<-x.c.stores[leader].ended
 		x.c.stores[leader].speed.slowBy(0)
-		links(x.c.net.Cut, []string{leader}, informed)
+		eachLink(x.c.net.Cut, []string{leader}, informed)
 		x.c.startStore(leader)
-		links(x.c.net.Heal, []string{leader}, uninformed)
+		eachLink(x.c.net.Heal, []string{leader}, uninformed)
 		x.sleep(apart)
-		links(x.c.net.Heal, informed, slices.Concat(uninformed, []string{leader}))
+		eachLink(x.c.net.Heal, informed, slices.Concat(uninformed, []string{leader}))
 	})
 	return true
 }

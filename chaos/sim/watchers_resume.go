@@ -174,10 +174,8 @@ func (w *returningWatcher) read(
 
 // appliedAt returns the Raft index of a Set's leader, if it has one.
 func (c *Cluster) appliedAt(name string) (index uint64, ok bool) {
-	for _, set := range c.sets {
-		if set.name == name {
-			ok = c.inspect(set, func(st *state.State) { index = st.Applied })
-		}
+	if set := c.setNamed(name); set != nil {
+		ok = c.inspect(set, func(st *state.State) { index = st.Applied })
 	}
 	return index, ok
 }
