@@ -92,24 +92,20 @@ have already moved stay with the target. To move the rest, repeat the command.`,
 
 // rangesOf parses the values of --range.
 func rangesOf(ctx context.Context, a *app.App, texts []string) (space terms.Space, ranges []sets.Range, err error) {
-	err = a.WithClient(ctx, nil, func(_ context.Context, cl *client.Client, _ []client.Key) error {
-		if _, err := a.KeysOf(cl.Routes(), nil); err != nil {
-			return err
+	if space, err = namedSpace(ctx, a); err != nil {
+		return space, nil, err
+	}
+	for _, text := range texts {
+		r, err := sets.ParseRange(space.ID, text)
+		if err != nil {
+			return space, nil, cli.Usagef("--range: %w", err)
 		}
-		space, _ = cl.Routes().Space(a.Space)
-		for _, text := range texts {
-			r, err := sets.ParseRange(space.ID, text)
-			if err != nil {
-				return cli.Usagef("--range: %w", err)
-			}
-			if strings.HasSuffix(text, "-") {
-				r.Last = sets.Whole(space).Last
-			}
-			ranges = append(ranges, r)
+		if strings.HasSuffix(text, "-") {
+			r.Last = sets.Whole(space).Last
 		}
-		return nil
-	})
-	return space, ranges, err
+		ranges = append(ranges, r)
+	}
+	return space, ranges, nil
 }
 
 // rangesLeft returns the values of --range without the parts that the target owns already, so that the command of
@@ -150,10 +146,7 @@ func rangeMessages(ranges []sets.Range) (messages []*seqpb.Range) {
 // namedSpace returns the space of --space.
 func namedSpace(ctx context.Context, a *app.App) (space terms.Space, err error) {
 	err = a.WithClient(ctx, nil, func(_ context.Context, cl *client.Client, _ []client.Key) error {
-		var known bool
-		if space, known = cl.Routes().Space(a.Space); !known {
-			return cli.Usagef("there is no space %q: see seqctl space list", a.Space)
-		}
+		space, _ = cl.Routes().Space(a.Space) // WithClient has refused an unknown space.
 		return nil
 	})
 	return space, err
