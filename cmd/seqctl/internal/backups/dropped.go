@@ -122,7 +122,7 @@ func (r *restoring) dropSpaces(ctx context.Context) error {
 			_, err = operations.DropSpace(ctx, r.App, space.Name)
 		} else { // They were rolled back to before it was added.
 			space.Dropped = true
-			err = operations.AddSpace(ctx, r.App, space)
+			_, err = operations.AddSpace(ctx, r.App, space)
 		}
 		if err != nil {
 			return fmt.Errorf("drop space %s, as the backup has: %w", space.Name, err)

@@ -76,7 +76,7 @@ func (r *restoring) noteExactSpaces() {
 
 func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 	for _, space := range spaces {
-		if err := operations.AddSpace(ctx, r.App, space); err != nil {
+		if _, err := operations.AddSpace(ctx, r.App, space); err != nil {
 			return fmt.Errorf("add space %s: %w", space, err)
 		}
 		if !space.Dropped {

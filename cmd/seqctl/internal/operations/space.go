@@ -57,12 +57,7 @@ func spaceOf(s terms.Space) spaceJSON {
 }
 
 // AddSpace adds a space and waits until it can be used. A restore may add one that is already dropped.
-func AddSpace(ctx context.Context, a *app.App, s terms.Space) error {
-	_, err := addSpace(ctx, a, s)
-	return err
-}
-
-func addSpace(ctx context.Context, a *app.App, s terms.Space) (terms.Space, error) {
+func AddSpace(ctx context.Context, a *app.App, s terms.Space) (terms.Space, error) {
 	if err := requireMinVersion(ctx, a); err != nil {
 		return terms.Space{}, err
 	}

@@ -58,7 +58,7 @@ func (s *spaceAdding) run(c *cobra.Command, args []string) error {
 	if err := s.catchSlips(c, space); err != nil {
 		return err
 	}
-	if space, err = addSpace(c.Context(), s.App, space); err != nil {
+	if space, err = AddSpace(c.Context(), s.App, space); err != nil {
 		return err
 	}
 	if !s.AsJSON(spaceOf(space)) {
