@@ -47,6 +47,15 @@ func (p *Progress) Say(format string, args ...any) {
 	}
 }
 
+// SayIfDue is Say for a loop that does not wait on Line. It prints only if Line has fired.
+func (p *Progress) SayIfDue(format string, args ...any) {
+	select {
+	case <-p.Line.C:
+		p.Say(format, args...)
+	default:
+	}
+}
+
 // Warn prints why the work has stopped, because a progress bar cannot show that. It prints once, until it is called
 // with an empty text.
 func (p *Progress) Warn(text string) {

@@ -143,11 +143,7 @@ func (r *Advancer) runBatch(ctx context.Context, earlier [][]client.Target, batc
 			r.err = app.Failed(err)
 		}
 	}
-	select {
-	case <-r.bar.Line.C:
-		r.bar.Say("%d counters", r.Imported)
-	default:
-	}
+	r.bar.SayIfDue("%d counters", r.Imported)
 	r.bar.Draw(r.Imported+r.Rejected, r.Total)
 }
 

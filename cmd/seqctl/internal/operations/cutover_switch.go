@@ -118,11 +118,7 @@ func (x *cutoverCommand) handOverKeys(ctx context.Context) error {
 			}
 		}
 		done += uint64(len(page))
-		select {
-		case <-bar.Line.C:
-			bar.Say("%d keys", done)
-		default:
-		}
+		bar.SayIfDue("%d keys", done)
 		bar.Draw(done, total)
 	})
 	switch {

@@ -292,11 +292,7 @@ func (d *spaceDropping) awaitDeletion(ctx context.Context, space terms.Space) er
 			}
 			shown.Draw(most-left, most)
 		}
-		select {
-		case <-shown.Line.C:
-			shown.Say("%s", line)
-		default:
-		}
+		shown.SayIfDue("%s", line)
 		notify.Pause(ctx, deletionPoll)
 	}
 }
