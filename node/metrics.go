@@ -41,7 +41,8 @@ func (c withHealth) Collect(ch chan<- prometheus.Metric) {
 	if err != nil || len(rep.Sets) == 0 {
 		return // The other stores export the same health metrics.
 	}
-	problems := answers.StatusOf(rep, c.moves(ctx)).Advice
+	moves, _ := c.admin.SetMoves(ctx, &seqpb.SetMovesRequest{})
+	problems := answers.StatusOf(rep, answers.MovesUnderWay(moves.GetMoves())).Advice
 	ch <- prometheus.MustNewConstMetric(descProblems, prometheus.GaugeValue, float64(len(problems)), rep.Sets[0].Name)
 	series := map[[4]string]bool{} // Skip duplicates, because two problems can have the same labels.
 	for _, p := range problems {
@@ -54,14 +55,4 @@ func (c withHealth) Collect(ch chan<- prometheus.Metric) {
 	for labels := range series {
 		ch <- prometheus.MustNewConstMetric(descProblem, prometheus.GaugeValue, 1, labels[:]...)
 	}
-}
-
-func (c withHealth) moves(ctx context.Context) (running []answers.Move) {
-	rep, _ := c.admin.SetMoves(ctx, &seqpb.SetMovesRequest{})
-	for _, pb := range rep.GetMoves() {
-		if m := answers.MoveOf(pb); m.UnderWay() {
-			running = append(running, m)
-		}
-	}
-	return running
 }

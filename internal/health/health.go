@@ -126,6 +126,14 @@ func Problems(sets []Set, moves []*seqpb.MoveStatus, now time.Time) []Problem {
 	return found
 }
 
+// FromTable is FromRoutes for every Set.
+func FromTable(t *router.Table) (all []*seqpb.SetStatus) {
+	for _, set := range t.Sets {
+		all = append(all, FromRoutes(set))
+	}
+	return all
+}
+
 // FromRoutes builds a Set's status from the route table, for use when none of its stores answers.
 func FromRoutes(r *router.SetRoutes) *seqpb.SetStatus {
 	pb := &seqpb.SetStatus{Name: r.Name, RouteVersion: r.Version, Sections: uint32(len(r.Sections))}

@@ -247,6 +247,16 @@ const (
 // UnderWay reports whether the migration is still in progress.
 func (m *Move) UnderWay() bool { return m.State != MoveDone && m.State != MoveAborted }
 
+// MovesUnderWay converts the migrations that have not ended.
+func MovesUnderWay(all []*seqpb.MoveStatus) (running []Move) {
+	for _, pb := range all {
+		if m := MoveOf(pb); m.UnderWay() {
+			running = append(running, m)
+		}
+	}
+	return running
+}
+
 // SetList lists the cluster's Sets and their key ranges.
 type SetList struct {
 	MapVersion uint64       `json:"map_version"`

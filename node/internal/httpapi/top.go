@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/seqsvr/seqsvr/allocsvr/traffic"
+	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -24,7 +25,7 @@ func (a *API) busiest(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return notAllocated(err)
 	}
-	nodes := traffic.FindNodes(ctx, setsOf(c.Routes()), a.askStatus, true, traffic.StoresTimeout)
+	nodes := traffic.FindNodes(ctx, health.FromTable(c.Routes()), a.askStatus, true, traffic.StoresTimeout)
 	return writeJSON(w, traffic.Gather(ctx, nodes, a.askTop, rows))
 }
 

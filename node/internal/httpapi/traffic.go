@@ -51,7 +51,7 @@ func (a *API) recentTraffic(w http.ResponseWriter, r *http.Request) error {
 func (a *API) gatherTraffic(ctx context.Context, routes *router.Table) *trafficReply {
 	now := time.Now()
 	reply := &trafficReply{TimeMS: now.UnixMilli(), WindowMS: Retention.Milliseconds(), Missing: []string{}}
-	nodes := traffic.FindNodes(ctx, setsOf(routes), a.askStatus, false, traffic.StoresTimeout)
+	nodes := traffic.FindNodes(ctx, health.FromTable(routes), a.askStatus, false, traffic.StoresTimeout)
 	for _, set := range nodes.UnknownSets {
 		reply.Missing = append(reply.Missing, "Set "+set)
 	}
@@ -73,12 +73,4 @@ func (a *API) gatherTraffic(ctx context.Context, routes *router.Table) *trafficR
 	slices.Sort(reply.Missing)
 	reply.Points = mergeTraffic(samples, now)
 	return reply
-}
-
-func setsOf(routes *router.Table) []*seqpb.SetStatus {
-	var sets []*seqpb.SetStatus
-	for _, set := range routes.Sets {
-		sets = append(sets, health.FromRoutes(set))
-	}
-	return sets
 }

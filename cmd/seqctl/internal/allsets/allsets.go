@@ -205,12 +205,7 @@ func (v *View) addProblems(problems []health.Problem) {
 }
 
 // Moves returns the migrations that have not ended. It tries each server once.
-func Moves(ctx context.Context, a *app.App) (out []answers.Move, err error) {
+func Moves(ctx context.Context, a *app.App) ([]answers.Move, error) {
 	rep, err := app.AskOnce(ctx, a, a.Servers, SetTimeout(a), (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
-	for _, m := range rep.GetMoves() {
-		if j := answers.MoveOf(m); j.UnderWay() {
-			out = append(out, j)
-		}
-	}
-	return out, err
+	return answers.MovesUnderWay(rep.GetMoves()), err
 }

@@ -59,10 +59,7 @@ func showTop(ctx context.Context, a *app.App, routes *client.Table, rows int, sl
 	ask := func(ctx context.Context, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 		return app.AskOnce(ctx, a, []string{addr}, a.Timeout, (*rpc.AdminConn).Status, q)
 	}
-	var sets []*seqpb.SetStatus
-	for _, set := range routes.Sets {
-		sets = append(sets, health.FromRoutes(set))
-	}
+	sets := health.FromTable(routes)
 	withLost := slow || a.JSON() // The JSON form always has the slow requests.
 	nodes := traffic.FindNodes(ctx, sets, ask, withLost, allsets.SetTimeout(a))
 	if len(nodes.Names) == 0 {
