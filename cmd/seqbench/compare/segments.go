@@ -123,25 +123,18 @@ func (s segments) reserve(ctx context.Context, names []string) (starts []any, er
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		distinct = append(distinct, name)
 	}
-	rows, err := s.db.QueryContext(ctx, "INSERT INTO bench.segments (name) VALUES (?)"+strings.Repeat(",(?)", len(distinct)-1)+
-		" ON DUPLICATE KEY UPDATE reserved = reserved + 1 RETURNING name, reserved", distinct...)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
+	query := "INSERT INTO bench.segments (name) VALUES (?)" + strings.Repeat(",(?)", len(distinct)-1) +
+		" ON DUPLICATE KEY UPDATE reserved = reserved + 1 RETURNING name, reserved"
 	reserved := make(map[string]int64, len(distinct))
-	for rows.Next() {
-		var name string
-		var count int64
-		if err := rows.Scan(&name, &count); err != nil {
-			return nil, err
-		}
-		reserved[name] = count
+	var name string
+	var count int64
+	if err := eachRow(ctx, s.db, query, distinct, []any{&name, &count}, func() { reserved[name] = count }); err != nil {
+		return nil, err
 	}
 	for _, name := range names {
 		starts = append(starts, (reserved[name]-1)*segmentSize+1)
 	}
-	return starts, rows.Err()
+	return starts, nil
 }
 
 // reserveUsers reserves the first range of every uid in bulk, which takes a fraction of the time of
