@@ -54,13 +54,7 @@ func (c processes) with(node string, do func(*cluster.Process) error) error {
 	return fmt.Errorf("no node %q", node)
 }
 
-func (c processes) Leader(ctx context.Context) (string, error) {
-	p, err := c.p.Leader(ctx)
-	if err != nil {
-		return "", err
-	}
-	return p.ID, nil
-}
+func (c processes) Leader(ctx context.Context) (string, error) { return c.LeaderOf(ctx, c.Sets()[0]) }
 
 func (c processes) LeaderOf(ctx context.Context, set string) (string, error) {
 	p, err := c.p.LeaderOf(ctx, set)
