@@ -91,7 +91,7 @@ func StartAlloc(cfg AllocConfig) (*Alloc, error) {
 func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission, collectors ...prometheus.Collector) (_ *Alloc, err error) {
 	a := &Alloc{}
 	ready := func() error { return errors.Join(othersReady(), a.Ready()) }
-	undo := newUndo()
+	var undo undo
 	defer func() {
 		if err != nil {
 			undo.run()

@@ -53,7 +53,7 @@ type Store struct {
 // StartStore opens the data directory and starts a StoreSvr.
 func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	s := &Store{}
-	undo := newUndo()
+	var undo undo
 	defer func() {
 		if err != nil {
 			undo.run()

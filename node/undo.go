@@ -8,8 +8,6 @@ import (
 // undo reverts the steps of a failed start in reverse order.
 type undo struct{ steps []func() }
 
-func newUndo() *undo { return &undo{} }
-
 func (u *undo) add(f func()) { u.steps = append(u.steps, f) }
 
 func (u *undo) run() {

@@ -194,12 +194,10 @@ func injectRot(x *nemesis) bool {
 		x.c.swapDisk(id, d)
 		d.flip(file, at, bit)
 		if err := x.c.tryStore(id); err == nil {
-			t := time.NewTimer(2 * time.Second)
-			defer t.Stop()
 			select {
 			case err := <-x.c.stores[id].node.Failed():
 				x.c.events.Tell("%s has failed: %v", id, err)
-			case <-t.C:
+			case <-time.After(2 * time.Second):
 				return
 			}
 		}

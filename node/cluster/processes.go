@@ -403,16 +403,12 @@ func (p *Processes) Stop() {
 func (p *Processes) Logs(w io.Writer, bytesEach int64) {
 	for _, m := range p.all() {
 		fmt.Fprintf(w, "--- %s (%s)\n", m.ID, m.LogPath)
-		f, err := os.Open(m.LogPath)
+		log, err := os.ReadFile(m.LogPath)
 		if err != nil {
 			fmt.Fprintln(w, err)
 			continue
 		}
-		if st, err := f.Stat(); err == nil && st.Size() > bytesEach {
-			_, _ = f.Seek(-bytesEach, io.SeekEnd)
-		}
-		_, _ = io.Copy(w, f)
-		f.Close()
+		_, _ = w.Write(log[max(0, int64(len(log))-bytesEach):])
 	}
 }
 

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"sync"
@@ -70,10 +71,7 @@ const percentileTicks = 5
 // writeHistogram writes percentiles in µs, in the format of HdrHistogram's plotting tools.
 func writeHistogram(f *os.File, h *hdrhistogram.Histogram) error {
 	_, err := h.PercentilesPrint(f, percentileTicks, 1e3)
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	if err != nil {
+	if err := cmp.Or(err, f.Close()); err != nil {
 		return fmt.Errorf("--histogram: %w: the results are valid, but the file is not", err)
 	}
 	return nil
