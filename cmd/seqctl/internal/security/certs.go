@@ -150,14 +150,11 @@ func certify(a *app.App, f *certsFlags, name string, sign func(*certs.Authority)
 // writeCerts replaces each file atomically, so that a node never reads a partial file.
 func writeCerts(a *app.App, at string, pem certs.PEM) error {
 	paths := []string{at + ".crt", at + ".key"}
-	for i, b := range [][]byte{pem.Cert, pem.Key} {
-		mode := os.FileMode(0o644)
-		if i == 1 {
-			mode = 0o600
-		}
-		if err := files.Replace(paths[i], b, mode); err != nil {
-			return err
-		}
+	if err := files.Replace(paths[0], pem.Cert, 0o644); err != nil {
+		return err
+	}
+	if err := files.Replace(paths[1], pem.Key, 0o600); err != nil {
+		return err
 	}
 	if a.AsJSON(map[string][]string{"files": paths}) {
 		return nil
