@@ -143,10 +143,7 @@ func (m *Process) current() *execution {
 }
 
 // Running reports whether the process exists, even if it is paused.
-func (m *Process) Running() bool {
-	l := m.current()
-	return l != nil && !notify.Closed(l.ended)
-}
+func (m *Process) Running() bool { return m.PID() != 0 }
 
 // PID returns the process ID, or 0 if the process is not running.
 func (m *Process) PID() int {
