@@ -219,7 +219,9 @@ func (c *Cluster) startSet(set string) error {
 
 func closeListeners(lns []net.Listener) {
 	for _, ln := range lns {
-		ln.Close()
+		if ln != nil {
+			ln.Close()
+		}
 	}
 }
 

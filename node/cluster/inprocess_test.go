@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -142,5 +143,17 @@ func TestDataDirectoryIsLockedByRunningCluster(t *testing.T) {
 	stop(t, c)
 	if _, err := Start(Options{Dir: dir, Stores: 5}); err == nil {
 		t.Fatal("another number of stores was accepted")
+	}
+}
+
+func TestTakenHTTPAddressIsReportedWhileRedisIsOff(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer taken.Close()
+	_, err = Start(Options{Dir: MemoryDir(t), HTTP: taken.Addr().String()})
+	if err == nil || !strings.Contains(err.Error(), "choose another address") {
+		t.Fatalf("got %v", err)
 	}
 }
