@@ -74,11 +74,14 @@ func (d *delivery) stepAside(ctx context.Context, runs []*run, failure error) bo
 			own = append(own, r.ticket)
 		}
 	}
+	if len(own) == 0 || !known && !d.isLocked(d.tryIDs(ctx, runs)) { // The lock may be on a number, or may have ended.
+		return false
+	}
 	var patience time.Duration
 	if known { // The lower ranges are about to be voided too.
 		patience = d.cfg.Grace / 2
 	}
-	if len(own) == 0 || d.voidRanges(ctx, own, patience) != nil {
+	if d.voidRanges(ctx, own, patience) != nil {
 		return false
 	}
 	passed := func() {}

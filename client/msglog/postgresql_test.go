@@ -296,7 +296,6 @@ func (r sqlRoom) voidBelowTheFloor() {
 	r.store(10)
 }
 
-// Every call returns while the writer hangs, so none of them keeps a connection.
 // The second hung writer has the last number of the fence. The third gap needs no fence after the step.
 func (r sqlRoom) gapAfterHungWriter() {
 	r.store(1)
@@ -321,6 +320,7 @@ func (r sqlRoom) gapAfterHungWriter() {
 	}
 }
 
+// Every call returns while the writer hangs, so none of them keeps a connection.
 func (r sqlRoom) hungWriter() {
 	hung, tx := r.begin("SELECT 1")
 	hung.store(3)

@@ -1,6 +1,7 @@
 package databases
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"errors"
@@ -34,6 +35,7 @@ func TestAppendsPassALastingLock(t *testing.T) {
 			"shared batches repeat its message":  {4 * time.Second, (*link).sharedRetriesBesideLock},
 			"a batch of many rooms repeats it":   {time.Second, (*link).manyRoomsBesideLock},
 			"a table lock takes few numbers":     {time.Second, (*link).tableLock},
+			"a locked number is kept":            {time.Second, (*link).lockedNumber},
 			"concurrent duplicates leave no gap": {time.Hour, (*link).concurrentDuplicates},
 		} {
 			t.Run(name, func(t *testing.T) { c.test(newLink(t, d, 4, c.grace)) })
@@ -224,6 +226,21 @@ func (l *link) tableLock() {
 	}
 	_, err = conn.ExecContext(l.ctx, unlock)
 	must(l, err)
+}
+
+// The lock ends just after a failed attempt, when the call has waited long enough to step aside.
+func (l *link) lockedNumber() {
+	hung, err := l.db.BeginTx(l.ctx, nil)
+	must(l, err)
+	_, err = hung.Exec("INSERT INTO " + l.cfg.Table + " (conversation, seq, last_seq, created_ms) VALUES ('room', 1, 1, 0)")
+	must(l, err)
+	due := sync.OnceValue(func() time.Time { return time.Now().Add(l.cfg.Grace / 2) })
+	l.before.Store(new(func(request []byte) {
+		if bytes.Contains(request, []byte(checkAfterInsert)) && time.Now().After(due()) {
+			_ = hung.Rollback()
+		}
+	}))
+	l.stores(entries("room", 2))
 }
 
 // Each range follows a long gap until the one below it is voided.
