@@ -89,7 +89,7 @@ func (d *delivery) deliver(ctx context.Context, runs []*run) (down bool) {
 		case answers && !waits && len(runs) > 1:
 			d.split(ctx, runs)
 			return false
-		case answers && d.stepAside(ctx, runs, err):
+		case answers && d.stepAside(ctx, runs, err, &tries):
 			return false
 		default:
 			tries.start = ready[0].since
@@ -187,7 +187,7 @@ func (d *delivery) writeRuns(ctx context.Context, runs []*run) (err error) {
 	}
 	insert := func(tx *transaction) error { return d.insert(ctx, tx, tickets) }
 	if d.with == nil {
-		err = d.write(ctx, d.idleLimit(tickets), insert)
+		err = d.writeLimited(ctx, tickets, insert)
 	} else if err = d.fenceApart(ctx, &tickets[0]); err == nil {
 		err = d.writeUnlimited(ctx, insert, func(tx *sql.Tx) error {
 			// The application's callback may be slow, so the admission slot is freed for other conversations first.

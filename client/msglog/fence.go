@@ -73,10 +73,10 @@ func (t ticket) end() span { return span{position{t.conversation, t.last}, t.las
 // errFenced means that the rules forbid at least one of the rows.
 var errFenced = errors.New("a number is taken, or too many lower numbers are still absent")
 
-// lockedFence is the error of a transaction that has met a lock on the placeholders that follow the row below.
+// lockedFence is the error of a transaction that has met a lock on the placeholders of its long gaps.
 type lockedFence struct {
 	error
-	below position
+	gaps []ticket
 }
 
 func (f lockedFence) Unwrap() error { return f.error }
@@ -104,8 +104,8 @@ func (l *Log) insert(ctx context.Context, tx *transaction, tickets []ticket) err
 		fences, starts[i] = append(fences, following(t.conversation, t.below, fenceWidth)...), t.position
 		fences[len(fences)-1].last = t.seq - 1
 	}
-	if _, err := l.insertVoids(ctx, tx, fences, ""); len(gaps) == 1 && l.isLocked(err) {
-		return lockedFence{err, position{gaps[0].conversation, gaps[0].below}}
+	if _, err := l.insertVoids(ctx, tx, fences, ""); l.isLocked(err) {
+		return lockedFence{err, gaps}
 	} else if err != nil {
 		return err
 	}

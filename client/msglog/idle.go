@@ -11,7 +11,7 @@ import (
 
 // This file ends a transaction whose connection hangs or is slow, because its locks could stop other appends.
 //
-// A writer can pass fewer than fenceWidth locked numbers; see locked.go. It cannot use a number whose void is locked.
+// A writer can pass fewer than fenceWidth/2 locked numbers; see stepOver. It cannot use a number whose void is locked.
 // Voids, and many rows of one conversation, therefore get the strict idle limit. A few messages keep only their readers
 // and their retries waiting, so those get the hang limit. Callbacks and purges may take any time.
 
@@ -32,6 +32,18 @@ func (l *Log) idleLimit(tickets []ticket) time.Duration {
 	return l.hungAfter()
 }
 
+// writeLimited is write with the idle limit of the tickets.
+//
+// The queue and a pool's only connection keep other appends waiting before those take numbers. They must not then wait
+// again for a long gap, so the numbers are voided if the transaction has ended without an answer.
+func (d *delivery) writeLimited(ctx context.Context, tickets []ticket, insert func(*transaction) error) error {
+	limit := d.idleLimit(tickets)
+	if limit < d.hungAfter() && (d.shared || d.hasOneConnection()) && d.cfg.Dialect != SQLite {
+		defer time.AfterFunc(d.hungAfter(), func() { d.voidUnused(ctx, tickets) }).Stop()
+	}
+	return d.write(ctx, limit, insert)
+}
+
 // fenceApart voids a long gap below the number of a callback's message in a transaction of its own. The callback's
 // transaction must not hold the fence, because it cannot expire.
 func (l *Log) fenceApart(ctx context.Context, t *ticket) error {
@@ -40,7 +52,7 @@ func (l *Log) fenceApart(ctx context.Context, t *ticket) error {
 	if !needed {
 		return nil
 	}
-	return l.voidAsWriter(ctx, position{t.conversation, t.seq - 1}, true)
+	return l.voidAsWriter(ctx, []ticket{{span: span{position{t.conversation, t.seq - 1}, t.seq - 1}, voidGap: true}})
 }
 
 // pace is what a Log has seen of its link's speed. If the whole link or the server is slow, fixed limits would end every attempt.

@@ -1,11 +1,16 @@
 package msglog_test
 
 import (
+	"context"
 	"database/sql"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/lib/pq"
+
+	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
 )
 
 func (r sqlRoom) longLists() {
@@ -33,5 +38,24 @@ func (r sqlRoom) longLists() {
 				r.Errorf("%s with %d rooms: warned is %v", call, rooms, warned)
 			}
 		}
+	}
+}
+
+// The statement does not use the call's context, and occupies the pool's only connection.
+func (r sqlRoom) slowCallbackStatement() {
+	db := logtest.Database{Driver: "postgres", Source: r.source}.Open(r.T)
+	db.SetMaxOpenConns(1)
+	log, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: &jumpyCounter{}, Space: "conv"})
+	must(r, err)
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	var slept error
+	_, err = log.AppendWith(ctx, r.Name(), "a", nil, func(tx *sql.Tx, _ int64) error {
+		time.AfterFunc(500*time.Millisecond, cancel)
+		_, slept = tx.Exec("SELECT pg_sleep(60)")
+		return slept
+	})
+	if slept == nil || err == nil {
+		r.Errorf("the statement got %v, and the call %v", slept, err)
 	}
 }

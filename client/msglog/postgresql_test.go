@@ -44,6 +44,7 @@ func TestSQLFunctions(t *testing.T) {
 	for name, test := range map[string]func(sqlRoom){
 		"long lists":                                  sqlRoom.longLists,
 		"few calls wait for a hung writer":            sqlRoom.fewWait,
+		"a callback's statement ends with its call":   sqlRoom.slowCallbackStatement,
 		"foreign tables":                              sqlRoom.foreignTables,
 		"the owner's schema and grace":                sqlRoom.ownerSchema,
 		"read-only callers":                           sqlRoom.readOnly,

@@ -43,9 +43,11 @@ func (l *Log) write(ctx context.Context, idleMax time.Duration, statements func(
 		return err
 	}
 	overdue, outcome := time.NewTimer(l.pace.limit(t, idleMax)), make(chan error, 1)
+	running, finish := context.WithCancel(ctx)
 	go func() {
 		err := l.withShortLockWait(ctx, t, statements, false)
 		overdue.Stop()
+		finish()
 		outcome <- t.end(cmp.Or(err, ctx.Err()))
 	}()
 	repeat := func() error {
@@ -60,7 +62,13 @@ func (l *Log) write(ctx context.Context, idleMax time.Duration, statements func(
 		case <-overdue.C:
 			if l.isStrict(t) && !l.hasOneConnection() && l.pace.allowsRival() {
 				rival = make(chan error, 1)
-				go func(rival chan<- error) { rival <- repeat() }(rival)
+				go func(rival chan<- error) {
+					err := repeat()
+					for start := time.Now(); l.isLocked(err) && pause(running, start) == nil; { // Retries lock its IDs briefly.
+						err = repeat()
+					}
+					rival <- err
+				}(rival)
 			}
 		case err := <-rival:
 			if rival = nil; err == nil {
@@ -128,7 +136,7 @@ func (l *Log) awaitCallback(ctx context.Context, t *transaction, called <-chan e
 		case <-time.After(l.stall()):
 			if l.hasOneConnection() {
 				unwatch := l.watch(t.leave)
-				_ = t.conn.Raw(func(any) error { return nil }) // It waits for the driver.
+				_ = l.abandonable(ctx, func() error { return t.conn.Raw(func(any) error { return nil }) }) // It waits for the driver.
 				unwatch()
 			}
 		}
@@ -204,6 +212,8 @@ type attempts struct {
 	failures int
 	// last is the error of the latest attempt that has failed.
 	last error
+	// cleared is when a trial has last shown that the lock is not on a message ID; see stepAside.
+	cleared time.Time
 }
 
 // pauseAfter returns nil when the next attempt is due. One that only waits for another writer is no failure.

@@ -120,7 +120,7 @@ func (l *Log) voidRanges(ctx context.Context, ranges []ticket, patience time.Dur
 			if found[i].below != t.below {
 				moved = time.Now()
 			}
-			t.neighbors, t.seq = found[i], max(t.seq, found[i].below+1)
+			t.entries, t.neighbors, t.seq = nil, found[i], max(t.seq, found[i].below+1)
 			switch {
 			case t.inHistory || t.seq > t.last:
 			case t.mustWait():
@@ -142,10 +142,9 @@ func (l *Log) voidRanges(ctx context.Context, ranges []ticket, patience time.Dur
 	}
 }
 
-// voidAsWriter voids one number for an append, which does not queue behind the readers' voids.
-func (l *Log) voidAsWriter(ctx context.Context, p position, voidGap bool) error {
-	void := []ticket{{span: span{p, p.seq}, voidGap: voidGap}}
-	return l.write(ctx, l.strictLimit(), func(tx *transaction) error { return l.insert(ctx, tx, void) })
+// voidAsWriter voids numbers for an append, which does not queue behind the readers' voids.
+func (l *Log) voidAsWriter(ctx context.Context, voids []ticket) error {
+	return l.write(ctx, l.strictLimit(), func(tx *transaction) error { return l.insert(ctx, tx, voids) })
 }
 
 // voidWhenUnlocked voids ascending runs of one conversation. On success at least the first number has a row.

@@ -197,6 +197,8 @@ func TestOneSlowOrHungConnectionBlocksNoOtherAppend(t *testing.T) {
 			"each of two slow connections is given up":    {8, 9 * time.Second, (*link).slowTwice},
 			"a slow check keeps the only connection":      {1, 3 * time.Second, (*link).slowCheck},
 			"a late insert gets a rival":                  {8, time.Second, (*link).hungInsert},
+			"a rival outlasts a short lock":               {8, time.Second, (*link).rivalBesideLock},
+			"the only connection leaves no gap":           {1, time.Second, (*link).hungOnlyCommit},
 			"a callback hangs on the only connection":     {1, time.Second, (*link).hungCallbackStatement},
 			"the only connection hangs at its handover":   {1, time.Second, (*link).hungHandover},
 			"a slow void is repeated":                     {8, longGrace, (*link).slowVoid},
@@ -300,6 +302,33 @@ func (l *link) hungInsert() {
 		testenv.Eventually(l, testTimeout, "the pool is idle", func() bool { return l.db.Stats().InUse == 0 })
 		l.has(room, ids(40)...)
 	}
+}
+
+// Another call has one of the batch's IDs when the rival begins, and then fails.
+func (l *link) rivalBesideLock() {
+	fail, stored := l.lock("room"), make(chan struct{})
+	finish := l.hang("INSERT INTO", func() error {
+		defer close(stored)
+		return l.repeat(l.ctx, 1, entries("room", 40))()
+	})
+	notify.Pause(l.ctx, 2*l.cfg.Grace/3)
+	if fail(errors.New("refused")) == nil {
+		l.Error("the callback's error is lost")
+	}
+	<-stored
+	must(l, finish())
+	l.has("room", ids(40)...)
+}
+
+// No reader or other writer voids the numbers.
+func (l *link) hungOnlyCommit() {
+	finish := l.hang(`COMMIT\b`, func() error { return l.repeat(l.ctx, 1, entries("room", 40))() })
+	testenv.Eventually(l, testTimeout/4, "the numbers are voided", func() bool {
+		_, voided := l.voids("room")
+		return voided == 40
+	})
+	must(l, finish())
+	l.has("room", ids(40)...)
 }
 
 func (l *link) hungCallbackStatement() {

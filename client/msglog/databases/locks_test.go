@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,6 +38,10 @@ func TestAppendsPassALastingLock(t *testing.T) {
 			"a batch of many rooms repeats it":   {time.Second, (*link).manyRoomsBesideLock},
 			"a table lock takes few numbers":     {time.Second, (*link).tableLock},
 			"a locked number is kept":            {time.Second, (*link).lockedNumber},
+			"retries follow the gap":             {time.Second, (*link).retriesAfterGap},
+			"a fan-out follows many gaps":        {time.Second, (*link).fanOutAfterGaps},
+			"a trigger's lock takes no numbers":  {time.Second, (*link).lockedCounter},
+			"a constraint refuses the trial":     {time.Second, (*link).limitedNumbers},
 			"concurrent duplicates leave no gap": {time.Hour, (*link).concurrentDuplicates},
 		} {
 			t.Run(name, func(t *testing.T) { c.test(newLink(t, d, 4, c.grace)) })
@@ -241,6 +247,75 @@ func (l *link) lockedNumber() {
 		}
 	}))
 	l.stores(entries("room", 2))
+}
+
+func (l *link) retriesAfterGap() {
+	finish := l.lock("room")
+	l.skip("room", 100)
+	wait := l.repeat(l.ctx, 1, entries("room", 3))
+	testenv.Eventually(l, testTimeout/4, "the call has voided its numbers", func() bool {
+		_, voided := l.voids("room")
+		return voided == 100+3-30 // The step leaves 30 numbers to the readers.
+	})
+	must(l, errors.Join(finish(nil), wait()))
+	l.has("room", ids(3)...)
+}
+
+// The call steps over the start of all gaps, instead of searching for the locked one.
+func (l *link) fanOutAfterGaps() {
+	finish, rooms := l.lock("b"), []string{"a", "b", "c"}
+	for _, room := range rooms {
+		l.skip(room, 100)
+	}
+	_, err := l.log.AppendMany(l.ctx, rooms, "later", nil)
+	must(l, errors.Join(err, finish(nil)))
+	if rows, _ := l.voids("a"); rows != 1+32 {
+		l.Errorf("an unlocked gap takes %d rows", rows)
+	}
+	l.has("b", "0", "later")
+}
+
+// A trigger counts the messages in a row that the application locks for a while.
+func (l *link) lockedCounter() {
+	const count = " AFTER INSERT ON $T FOR EACH ROW "
+	setup := []string{"CREATE TABLE $T_count (id INT PRIMARY KEY, n INT)", "INSERT INTO $T_count VALUES (1, 0)"}
+	body := "BEGIN IF NEW.message_id IS NOT NULL THEN UPDATE $T_count SET n = n + 1 WHERE id = 1; END IF; "
+	if l.cfg.Dialect == msglog.MySQL {
+		setup = append(setup, "CREATE TRIGGER $T_counts"+count+body+"END")
+	} else {
+		setup = append(setup, "CREATE FUNCTION $T_counts() RETURNS trigger LANGUAGE plpgsql AS '"+body+"RETURN NULL; END'",
+			"CREATE TRIGGER counts"+count+"EXECUTE FUNCTION $T_counts()")
+	}
+	for _, statement := range setup {
+		_, err := l.db.Exec(strings.ReplaceAll(statement, "$T", l.cfg.Table))
+		must(l, err)
+	}
+	holder, err := l.db.BeginTx(l.ctx, nil)
+	must(l, err)
+	_, err = holder.Exec("UPDATE " + l.cfg.Table + "_count SET n = 0")
+	must(l, err)
+	var trials atomic.Int64 // Only PostgreSQL gets the numbers as text.
+	l.before.Store(new(func(request []byte) {
+		trials.Add(int64(bytes.Count(request, fmt.Append(nil, 1<<61+1))))
+	}))
+	start := time.Now()
+	time.AfterFunc(2*l.cfg.Grace, func() { _ = holder.Rollback() })
+	l.stores(entries("room", 3))
+	if n := trials.Load(); n > int64(time.Since(start)/(l.cfg.Grace/2)) {
+		l.Errorf("%d trials in %v", n, time.Since(start))
+	}
+}
+
+func (l *link) limitedNumbers() {
+	_, err := l.db.Exec("ALTER TABLE " + l.cfg.Table + " ADD CHECK (seq < 1000)")
+	must(l, err)
+	finish := l.lock("room")
+	wait := l.repeat(l.ctx, 1, entries("room", 3))
+	notify.Pause(l.ctx, 2*l.cfg.Grace)
+	must(l, errors.Join(finish(nil), wait()))
+	if n := l.issued("room"); n != 1+3 {
+		l.Errorf("the calls have taken %d numbers", n)
+	}
 }
 
 // Each range follows a long gap until the one below it is voided.
