@@ -1,7 +1,11 @@
 package msglog
 
 import (
+	"context"
 	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,5 +36,48 @@ func TestLockedDeliveryKeepsItsSlotOnlyWhileItsNumbersAreNew(t *testing.T) {
 		if err == nil || left != c.leaves {
 			t.Errorf("%+v: it has left its slot: %v, with the error %v", c, left, err)
 		}
+	}
+}
+
+// refusing counts the attempts to connect.
+type refusing struct {
+	driver.Connector
+	attempts atomic.Int64
+}
+
+func (r *refusing) Connect(context.Context) (driver.Conn, error) {
+	r.attempts.Add(1)
+	return nil, errors.New("refused")
+}
+
+func TestDeliveryTriesToStepAsideOnlyIfThatHelps(t *testing.T) {
+	for _, c := range []struct {
+		age          time.Duration
+		numbers      int64
+		ranges       int
+		known, tries bool
+	}{
+		{numbers: 2, ranges: 1},
+		{numbers: 2, ranges: 2, age: time.Hour, tries: true},
+		{numbers: 1, ranges: 1, age: time.Hour},
+		{numbers: 2, ranges: 1, known: true, tries: true},
+		{numbers: 2, ranges: 2, known: true},
+	} {
+		server := new(refusing)
+		db := sql.OpenDB(server)
+		log, err := New(db, Config{Dialect: PostgreSQL, Grace: time.Hour})
+		testenv.Must(t, err)
+		if c.known {
+			_, leave, err := enter(t.Context(), log.lastingLock(""), 1)
+			testenv.Must(t, err)
+			t.Cleanup(leave)
+		}
+		r := &run{ranges: c.ranges, since: time.Now().Add(-c.age)}
+		r.seq, r.last = 1, c.numbers
+		done := (&delivery{Log: log}).stepAside(t.Context(), []*run{r}, errors.New("lock timeout"), new(attempts))
+		if n := server.attempts.Load(); done || (n > 0) != c.tries {
+			t.Errorf("%+v: got %v after %d attempts to connect", c, done, n)
+		}
+		db.Close()
 	}
 }
