@@ -164,7 +164,7 @@ func (d *delivery) retire(ctx context.Context, runs []*run) (left []*run) {
 func (d *delivery) ready(runs []*run) (ready []*run) {
 	slices.SortFunc(runs, func(a, b *run) int { return a.compare(b.position) })
 	for _, r := range runs {
-		r.voidGap = r.voidGap || time.Since(r.since) >= d.cfg.Grace
+		r.voidGap = r.voidGap || d.hasWaited(r)
 		t := r.ticket
 		if n := len(ready); n > 0 && ready[n-1].conversation == r.conversation {
 			t.below = max(t.below, ready[n-1].last)
@@ -187,7 +187,7 @@ func (d *delivery) writeRuns(ctx context.Context, runs []*run) (err error) {
 	}
 	insert := func(tx *transaction) error { return d.insert(ctx, tx, tickets) }
 	if d.with == nil {
-		err = d.writeLimited(ctx, tickets, insert)
+		err = d.writeLimited(ctx, runs, tickets, insert)
 	} else if err = d.fenceApart(ctx, &tickets[0]); err == nil {
 		err = d.writeUnlimited(ctx, insert, func(tx *sql.Tx) error {
 			// The application's callback may be slow, so the admission slot is freed for other conversations first.

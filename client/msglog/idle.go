@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql/driver"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -32,16 +33,26 @@ func (l *Log) idleLimit(tickets []ticket) time.Duration {
 	return l.hungAfter()
 }
 
-// writeLimited is write with the idle limit of the tickets.
+// writeLimited is write with the idle limit of the runs' tickets.
 //
 // The queue and a pool's only connection keep other appends waiting before those take numbers. They must not then wait
-// again for a long gap, so the numbers are voided if the transaction has ended without an answer.
-func (d *delivery) writeLimited(ctx context.Context, tickets []ticket, insert func(*transaction) error) error {
+// again for a long gap, so the transaction notes when it began. A second range gets the whole time, or a slow upload
+// might never arrive.
+func (d *delivery) writeLimited(ctx context.Context, runs []*run, tickets []ticket, insert func(*transaction) error) error {
 	limit := d.idleLimit(tickets)
-	if limit < d.hungAfter() && (d.shared || d.hasOneConnection()) && d.cfg.Dialect != SQLite {
-		defer time.AfterFunc(d.hungAfter(), func() { d.voidUnused(ctx, tickets) }).Stop()
+	if limit < d.hungAfter() && (d.shared || d.hasOneConnection()) && !slices.ContainsFunc(runs, func(r *run) bool { return r.ranges > 1 }) {
+		for _, t := range joined(tickets) {
+			d.writing.Store(t.position, time.Now())
+			defer d.writing.Delete(t.position)
+		}
 	}
 	return d.write(ctx, limit, insert)
+}
+
+// hasWaited reports whether a run has waited long enough to void a long gap below its range.
+func (l *Log) hasWaited(r *run) bool {
+	began, ok := l.writing.Load(position{r.conversation, r.below + 1})
+	return time.Since(r.since) >= l.cfg.Grace || ok && time.Since(began.(time.Time)) >= l.hungAfter()
 }
 
 // fenceApart voids a long gap below the number of a callback's message in a transaction of its own. The callback's

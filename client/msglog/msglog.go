@@ -133,6 +133,8 @@ type Log struct {
 	dialect *dialect
 	queue   *queue
 	pace    *pace
+	// writing has the start times of some transactions by their first positions; see writeLimited.
+	writing *sync.Map
 	// These are set once the checks in check.go have passed.
 	summariesChecked, fenceChecked *atomic.Bool
 }
@@ -159,7 +161,7 @@ func New(db *sql.DB, cfg Config) (*Log, error) {
 		return nil, fmt.Errorf("msglog: %w", err)
 	}
 	cfg.Columns = slices.Clone(cfg.Columns)
-	l := &Log{db: db, cfg: cfg, dialect: d, summariesChecked: new(atomic.Bool), fenceChecked: new(atomic.Bool), pace: new(pace)}
+	l := &Log{db: db, cfg: cfg, dialect: d, summariesChecked: new(atomic.Bool), fenceChecked: new(atomic.Bool), pace: new(pace), writing: new(sync.Map)}
 	l.queue = &queue{log: l, held: map[string]int{}}
 	return l, nil
 }

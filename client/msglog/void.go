@@ -120,7 +120,7 @@ func (l *Log) voidRanges(ctx context.Context, ranges []ticket, patience time.Dur
 			if found[i].below != t.below {
 				moved = time.Now()
 			}
-			t.entries, t.neighbors, t.seq = nil, found[i], max(t.seq, found[i].below+1)
+			t.neighbors, t.seq = found[i], max(t.seq, found[i].below+1)
 			switch {
 			case t.inHistory || t.seq > t.last:
 			case t.mustWait():

@@ -198,7 +198,10 @@ func TestOneSlowOrHungConnectionBlocksNoOtherAppend(t *testing.T) {
 			"a slow check keeps the only connection":      {1, 3 * time.Second, (*link).slowCheck},
 			"a late insert gets a rival":                  {8, time.Second, (*link).hungInsert},
 			"a rival outlasts a short lock":               {8, time.Second, (*link).rivalBesideLock},
-			"the only connection leaves no gap":           {1, time.Second, (*link).hungOnlyCommit},
+			"a gap follows the only connection":           {1, time.Second, func(l *link) { l.gapAtHungCommit(false, false) }},
+			"a gap follows a shared transaction":          {4, time.Second, func(l *link) { l.gapAtHungCommit(true, false) }},
+			"a gap follows a second range":                {4, time.Second, func(l *link) { l.gapAtHungCommit(true, true) }},
+			"a slow upload keeps its numbers":             {1, time.Second, (*link).slowUpload},
 			"a callback hangs on the only connection":     {1, time.Second, (*link).hungCallbackStatement},
 			"the only connection hangs at its handover":   {1, time.Second, (*link).hungHandover},
 			"a slow void is repeated":                     {8, longGrace, (*link).slowVoid},
@@ -320,15 +323,49 @@ func (l *link) rivalBesideLock() {
 	l.has("room", ids(40)...)
 }
 
-// No reader or other writer voids the numbers.
-func (l *link) hungOnlyCommit() {
-	finish := l.hang(`COMMIT\b`, func() error { return l.repeat(l.ctx, 1, entries("room", 40))() })
-	testenv.Eventually(l, testTimeout/4, "the numbers are voided", func() bool {
-		_, voided := l.voids("room")
-		return voided == 40
-	})
+// scripted gives out its results in turn.
+type scripted chan client.Result
+
+func (s scripted) AllocMany(context.Context, []client.Request) ([]client.Result, error) {
+	return []client.Result{<-s}, nil
+}
+
+// A commit has hung for longer than the grace period when a writer finds a long gap there. The reported gap gives
+// that transaction the strict limit.
+func (l *link) gapAtHungCommit(share, secondRange bool) {
+	numbers := make(scripted, 4)
+	l.cfg.Numbers, l.cfg.ShareTransactions = numbers, share
+	l.renewLog()
+	add := func(id string) error {
+		_, err := l.log.Append(l.ctx, "room", id, nil)
+		return err
+	}
+	numbers <- client.Result{First: 1}
+	must(l, add("first"))
+	if secondRange {
+		numbers <- client.Result{First: 1}
+	}
+	for _, r := range []client.Result{{First: 2, Discontinuity: &client.Hole{}}, {First: 100}, {First: 101}} {
+		numbers <- r
+	}
+	finish := l.hang(`COMMIT\b`, func() error { return add("hung") })
+	notify.Pause(l.ctx, 2*l.cfg.Grace)
+	var inserts atomic.Int64
+	l.before.Store(new(func(request []byte) { inserts.Add(int64(bytes.Count(request, []byte("INSERT INTO")))) }))
+	start := time.Now()
+	must(l, add("later"))
+	// The first insert finds the gap, and the third is the fence.
+	if n, waited := inserts.Load(), time.Since(start); secondRange && waited < l.cfg.Grace || !secondRange && n > 3 {
+		l.Errorf("the append took %d inserts and %v", n, waited)
+	}
 	must(l, finish())
-	l.has("room", ids(40)...)
+	l.has("room", "first", "later", "hung")
+}
+
+// No other writer needs the numbers, so the batch keeps them.
+func (l *link) slowUpload() {
+	l.slowDown("INSERT INTO")
+	l.stores(entries("room", 40))
 }
 
 func (l *link) hungCallbackStatement() {

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -130,15 +129,4 @@ func (d Database) hangFanOut(g *gateway, members int) (commit func()) {
 		resume()
 		must(g, fanOut())
 	}
-}
-
-// The reported gap gives the transaction the strict limit. No reader or other writer voids its number.
-func (b *batches) silentSharedCommit() {
-	b.grace = time.Second
-	b.script("room", client.Result{First: 1, Discontinuity: &client.Hole{}}, client.Result{First: 2})
-	release := b.hold(&b.counted.commits, 1)
-	hung := b.start("room", "a")
-	b.hasRows(hung.room, "1:void")
-	release()
-	b.returns(hung, msglog.Receipt{Seq: 2})
 }

@@ -57,7 +57,6 @@ func (d Database) runBatches(t *testing.T) {
 			"a hung beginning costs one more connection": (*batches).oneRival,
 			"a blocked room takes no more numbers":       (*batches).blockedRoom,
 			"a slow beginning writes nothing twice":      (*batches).slowBeginning,
-			"a silent commit leaves no gap":              (*batches).silentSharedCommit,
 			"silent connections are replaced":            (*batches).silentPool,
 			"a waiting query gets the replacement":       (*batches).waiterGetsReplacement,
 			"replayed calls take a limited number":       (*batches).replaysAreLimited,
