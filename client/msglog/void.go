@@ -87,6 +87,9 @@ func (l *Log) checkCovered(ctx context.Context, tx *transaction, numbers []span)
 
 // voidUnused voids the numbers that writers have given up. It does not end with ctx. If it fails, readers
 // void the numbers after the grace period.
+//
+// A lower range may only be slow, so the wait for it goes on in the background. Otherwise the ranges of all later duplicates
+// would stay absent too, and the next writer would wait for them.
 func (l *Log) voidUnused(ctx context.Context, unused []ticket) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(cleanupTimeout, l.hungAfter())) // The appends wait for it.
 	defer cancel()
@@ -94,6 +97,11 @@ func (l *Log) voidUnused(ctx context.Context, unused []ticket) {
 		if err := l.voidRanges(ctx, unused, l.stall()); !errors.Is(err, errGapStays) {
 			return err
 		}
+		go func() {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*l.hungAfter())
+			defer cancel()
+			_ = l.voidRanges(ctx, unused, l.hungAfter())
+		}()
 		return nil
 	})
 }

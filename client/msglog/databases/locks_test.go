@@ -15,6 +15,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
@@ -43,6 +44,7 @@ func TestAppendsPassALastingLock(t *testing.T) {
 			"a trigger's lock takes no numbers":  {time.Second, (*link).lockedCounter},
 			"a constraint refuses the trial":     {time.Second, (*link).limitedNumbers},
 			"concurrent duplicates leave no gap": {time.Hour, (*link).concurrentDuplicates},
+			"a duplicate follows a slow range":   {6 * time.Second, (*link).duplicateAfterSlowRange},
 		} {
 			t.Run(name, func(t *testing.T) { c.test(newLink(t, d, 4, c.grace)) })
 		}
@@ -326,4 +328,19 @@ func (l *link) concurrentDuplicates() {
 	if _, voided := l.voids("room"); voided != 6*40 {
 		l.Errorf("%d numbers are voided", voided)
 	}
+}
+
+// The range below the duplicate gets its last row only after the call has returned.
+func (l *link) duplicateAfterSlowRange() {
+	l.stores(entries("room", 40))
+	l.skip("room", 40)
+	must(l, l.repeat(l.ctx, 1, entries("room", 40))())
+	if rows, _ := l.voids("room"); rows != 0 {
+		l.Fatalf("the duplicate has made %d voids after a long gap", rows)
+	}
+	logtest.Exec(l, l.db, "INSERT INTO "+l.cfg.Table+" (conversation, seq, last_seq, created_ms) VALUES ('room', 41, 80, 0)")
+	testenv.Eventually(l, testTimeout/4, "the duplicate's numbers are void", func() bool {
+		_, numbers := l.voids("room")
+		return numbers == 80
+	})
 }
