@@ -176,13 +176,13 @@ func (l *Log) check(ctx context.Context, writes bool, answered func()) error {
 		return fmt.Errorf("it needs the columns of Log.Schema, Config.Columns and Config.Visible, and the right to select them: %w", err)
 	}
 	answered()
-	conn, unwatch, err := l.connect(ctx, func() {})
-	defer func() { unwatch() }()
+	conn, watch, err := l.connect(ctx, func() {})
+	defer func() { watch.stop() }()
 	if l.hasOneConnection() {
 		forOthers := answered
-		answered = func() { forOthers(); unwatch(); unwatch = l.watch(func() {}) }
+		answered = func() { forOthers(); watch.stop(); watch = l.watch(func() {}) }
 	} else {
-		unwatch() // Like a query, the check is then watched only after its caller has left.
+		watch.stop() // Like a query, the check is then watched only after its caller has left.
 	}
 	if err != nil {
 		return err

@@ -49,7 +49,7 @@ func (l *Log) abandonable(ctx context.Context, statements func() error) error {
 	case <-ctx.Done():
 		if !l.hasOneConnection() { // That one is watched from the start.
 			go func() {
-				defer l.watch(func() {})()
+				defer l.watch(func() {}).stop()
 				<-outcome
 			}()
 		}
@@ -65,15 +65,15 @@ func (p pool) QueryContext(ctx context.Context, query string, args ...any) (*sql
 		return p.db.QueryContext(ctx, query, args...)
 	}
 	for first := true; ; first = false {
-		conn, unwatch, err := p.connect(ctx, func() {})
+		conn, watch, err := p.connect(ctx, func() {})
 		if err != nil {
-			unwatch()
+			watch.stop()
 			return nil, err
 		}
 		rows, err := conn.QueryContext(ctx, query, args...)
 		go func() {
 			conn.Close() // It waits for the rows.
-			unwatch()
+			watch.stop()
 		}()
 		if !first || !errors.Is(err, driver.ErrBadConn) { // The connection may have broken while it was idle.
 			return rows, err
@@ -81,15 +81,15 @@ func (p pool) QueryContext(ctx context.Context, query string, args ...any) (*sql
 	}
 }
 
-// connect takes a connection, and watches it. The caller calls unwatch even after an error.
+// connect takes a connection, and watches it. The caller stops the watch even after an error.
 //
 // A driver may test an idle connection first, and hang there. That cannot be told from the wait for another user's
 // connection, which does not count. If the pool has only one, such a wait therefore starts again after the hang limit.
-func (l *Log) connect(ctx context.Context, leave func()) (*sql.Conn, func(), error) {
+func (l *Log) connect(ctx context.Context, leave func()) (*sql.Conn, watch, error) {
 	if _, silent := poolLimit(l.db); l.db.Stats().InUse <= silent {
-		unwatch := l.watch(leave)
+		watch := l.watch(leave)
 		conn, err := l.db.Conn(ctx)
-		return conn, unwatch, err
+		return conn, watch, err
 	}
 	wait, cancel := ctx, func() {}
 	if l.hasOneConnection() {
@@ -109,9 +109,11 @@ type transaction struct {
 	conn *sql.Conn
 	// abort cancels the context with which the transaction began. Drivers also use that context for the commit.
 	abort context.CancelFunc
-	// leave frees the transaction's slot of connectionSemaphore, and unwatch ends Log.watch. Both may be called more than once.
-	leave, unwatch func()
-	// roundTrip is how long the transaction took to begin.
+	// leave frees the transaction's slot of connectionSemaphore. It may be called more than once.
+	leave func()
+	watch watch
+	// began is when BEGIN was sent. roundTrip is how long that took, or the Log's previous BEGIN if that was quicker.
+	began     time.Time
 	roundTrip time.Duration
 	// idleMax is the idle time after which the server ends the transaction, or 0. On MySQL, the statement restore undoes that.
 	idleMax time.Duration
@@ -135,7 +137,7 @@ func (l *Log) begin(ctx context.Context) (*transaction, error) {
 		case outcomes <- outcome{t, err}:
 		case <-wanted.Done():
 			if err == nil {
-				_ = t.end(wanted.Err())
+				_ = l.end(t, wanted.Err())
 			}
 		}
 	}
@@ -191,7 +193,7 @@ func (l *Log) tryOpen(wanted context.Context) (_ *transaction, err error) {
 			t.release()
 		}
 	}()
-	if t.conn, t.unwatch, err = l.connect(ctx, leave); err != nil {
+	if t.conn, t.watch, err = l.connect(ctx, leave); err != nil {
 		return nil, err
 	}
 	if err := wanted.Err(); err != nil {
@@ -204,7 +206,7 @@ func (l *Log) tryOpen(wanted context.Context) (_ *transaction, err error) {
 	if t.Tx, err = t.conn.BeginTx(ctx, &sql.TxOptions{Isolation: l.dialect.isolation}); err != nil {
 		return nil, err
 	}
-	t.roundTrip = time.Since(start)
+	t.began, t.roundTrip = start, l.pace.usual(time.Since(start))
 	return t, nil
 }
 
@@ -219,8 +221,8 @@ func (l *Log) awaitsStandby(ctx context.Context, conn *sql.Conn) (waits bool) {
 }
 
 // end commits the transaction if failure is nil. Otherwise it rolls back, and returns failure.
-func (t *transaction) end(failure error) error {
-	defer t.release()
+func (l *Log) end(t *transaction, failure error) error {
+	defer l.releaseUnlessSlow(t)
 	if failure == nil {
 		return t.Commit()
 	}
@@ -231,22 +233,56 @@ func (t *transaction) end(failure error) error {
 	return failure
 }
 
-func (t *transaction) release() {
-	if t.restore != "" {
-		t.restoreSettings()
+// releaseUnlessSlow closes a slow connection, because each call that it carries would delay a conversation again. A ping tells it
+// from a slow statement, commit or callback. At most one is closed per hang limit, because new ones only add to a server's overload.
+func (l *Log) releaseUnlessSlow(t *transaction) {
+	if t.restore != "" { // The idle limit had to stay until now, to cover a COMMIT that never arrives.
+		t.keepIf(min(max(t.idleMax, time.Second), restoreTimeout), func(ctx context.Context) error {
+			_, err := t.conn.ExecContext(ctx, t.restore)
+			return err
+		})
 	}
+	limit := l.stall()/2 + 3*t.roundTrip
+	if time.Since(t.began) < 4*limit || l.cfg.Dialect == SQLite || l.pace.suspecting.Swap(true) {
+		t.release()
+		return
+	}
+	go func() {
+		defer t.release()
+		next := time.AfterFunc(l.hungAfter(), func() { l.pace.suspecting.Store(false) })
+		if t.keepIf(limit, t.conn.PingContext) {
+			next.Reset(0)
+		}
+	}()
+}
+
+// keepIf takes the connection out of the pool unless a request succeeds in time.
+func (t *transaction) keepIf(limit time.Duration, request func(context.Context) error) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	err := request(ctx)
+	if err != nil {
+		_ = t.conn.Raw(func(any) error { return driver.ErrBadConn })
+	}
+	return err == nil
+}
+
+func (t *transaction) release() {
 	if t.conn != nil {
 		t.conn.Close()
 	}
 	t.abort()
-	t.unwatch()
+	t.watch.stop()
 	t.leave()
 }
 
-// watch replaces a connection if it stays silent, and then calls leave. The connection's user calls stop once it has an answer.
-func (l *Log) watch(leave func()) (stop func()) {
+// watch replaces a silent connection. Its user calls stop once it has an answer, or hurry to have it replaced at once.
+type watch struct{ stop, hurry func() }
+
+// watch starts a watch, which calls leave if it replaces the connection.
+func (l *Log) watch(leave func()) watch {
 	if l.cfg.Dialect == SQLite {
-		return func() {} // It has no server.
+		return watch{stop: func() {}} // It has no server.
 	}
 	counted := make(chan struct{})
 	timer := time.AfterFunc(l.silentAfter(), func() {
@@ -255,12 +291,13 @@ func (l *Log) watch(leave func()) (stop func()) {
 		close(counted)
 		wakeWaiter(l.db)
 	})
-	return sync.OnceFunc(func() {
+	stop := sync.OnceFunc(func() {
 		if !timer.Stop() {
 			<-counted
 			countSilent(l.db, -1)
 		}
 	})
+	return watch{stop, func() { _ = timer.Stop() && timer.Reset(0) }}
 }
 
 // wakeWaiter opens a connection after the pool's limit has been raised. database/sql does so only for a new

@@ -3,7 +3,6 @@ package msglog
 import (
 	"cmp"
 	"context"
-	"database/sql/driver"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -68,8 +67,10 @@ func (l *Log) fenceApart(ctx context.Context, t *ticket) error {
 
 // pace is what a Log has seen of its link's speed. If the whole link or the server is slow, fixed limits would end every attempt.
 type pace struct {
-	// roundTrip is that of the latest transaction with a limit.
+	// roundTrip is that of the latest BEGIN.
 	roundTrip atomic.Int64
+	// suspecting is set while a connection is pinged, and for the hang limit if that has closed it.
+	suspecting atomic.Bool
 	// slow is when the repeat of an expired transaction was last slow too.
 	slow moment
 	// raced is when a transaction last got a rival, unless a quick repeat has since shown that one connection was the cause.
@@ -86,18 +87,20 @@ func (m *moment) isRecent() bool {
 // requestsMax is the most round trips of a transaction's usual statements.
 const requestsMax = 8
 
-// limit sets the idle limit of a transaction that has just begun. It is three times as long for a minute after a slow repeat.
-// It also allows for a slow BEGIN, unless the previous one was quick, because then only this connection is slow.
-//
-// It returns the time after which the statements are overdue.
+// usual notes how long a BEGIN took, and returns the link's round trip. If the previous one was quicker, only this connection is slow.
+func (p *pace) usual(begin time.Duration) time.Duration {
+	return min(begin, cmp.Or(time.Duration(p.roundTrip.Swap(int64(begin))), begin))
+}
+
+// limit sets the idle limit of a transaction that has just begun, and returns the time after which its statements are
+// overdue. The limit allows for the link's round trip, and is three times as long for a minute after a slow repeat.
 func (p *pace) limit(t *transaction, idleMax time.Duration) time.Duration {
 	if p.slow.isRecent() {
 		idleMax *= 3
 	}
-	usual := min(t.roundTrip, cmp.Or(time.Duration(p.roundTrip.Swap(int64(t.roundTrip))), t.roundTrip))
-	t.idleMax = min(max(idleMax, 3*usual), time.Hour)
+	t.idleMax = min(max(idleMax, 3*t.roundTrip), time.Hour)
 	t.expires = time.Now().Add(t.idleMax)
-	return t.idleMax + requestsMax*usual
+	return t.idleMax + requestsMax*t.roundTrip
 }
 
 // repeated notes how the repeat or the rival of a transaction has ended.
@@ -152,14 +155,4 @@ const mysqlSettings = "SELECT CONCAT('SET innodb_lock_wait_timeout = ', @@innodb
 func (t *transaction) mysqlIdleLimit() string {
 	return fmt.Sprintf(", wait_timeout = CAST(LEAST(@@wait_timeout, %d) AS SIGNED) /*M! , idle_write_transaction_timeout ="+
 		" CAST(LEAST(COALESCE(NULLIF(@@idle_write_transaction_timeout, 0), @@wait_timeout), %[1]d) AS SIGNED) */", (t.idleMax+time.Second-1)/time.Second)
-}
-
-// restoreSettings runs after the transaction has ended, because the idle limit must also cover a COMMIT that never arrives.
-// If it fails, the connection leaves the pool.
-func (t *transaction) restoreSettings() {
-	ctx, cancel := context.WithTimeout(context.Background(), min(max(t.idleMax, time.Second), restoreTimeout))
-	defer cancel()
-	if _, err := t.conn.ExecContext(ctx, t.restore); err != nil {
-		_ = t.conn.Raw(func(any) error { return driver.ErrBadConn })
-	}
 }

@@ -19,7 +19,7 @@ func TestIdleLimitAdaptsToTheLinkButNotToOneConnection(t *testing.T) {
 		{time.Minute, 1, s},
 	} {
 		p.slow.Store(new(time.Now().Add(-step.slowAgo)))
-		tx := &transaction{roundTrip: step.roundTrip}
+		tx := &transaction{roundTrip: p.usual(step.roundTrip)}
 		if p.limit(tx, s); tx.idleMax != step.want {
 			t.Errorf("step %d: got %v, want %v", i, tx.idleMax, step.want)
 		}

@@ -48,7 +48,7 @@ func (l *Log) write(ctx context.Context, idleMax time.Duration, statements func(
 		err := l.withShortLockWait(ctx, t, statements, false)
 		overdue.Stop()
 		finish()
-		outcome <- t.end(cmp.Or(err, ctx.Err()))
+		outcome <- l.end(t, cmp.Or(err, ctx.Err()))
 	}()
 	repeat := func() error {
 		start := time.Now()
@@ -60,7 +60,10 @@ func (l *Log) write(ctx context.Context, idleMax time.Duration, statements func(
 	for {
 		select {
 		case <-overdue.C:
-			if l.isStrict(t) && !l.hasOneConnection() && l.pace.allowsRival() {
+			if l.isStrict(t) && l.pace.allowsRival() {
+				if l.hasOneConnection() {
+					t.watch.hurry()
+				}
 				rival = make(chan error, 1)
 				go func(rival chan<- error) {
 					err := repeat()
@@ -101,15 +104,15 @@ func (l *Log) writeUnlimited(ctx context.Context, statements func(*transaction) 
 		// The transaction therefore follows ctx only after that period.
 		err := l.withShortLockWait(ctx, t, statements, callback != nil)
 		if err == nil && callback != nil {
-			t.unwatch()
+			t.watch.stop()
 			if l.cfg.Dialect != SQLite {
 				t.leave() // A slow callback keeps no other conversation waiting.
 			}
 			close(inserted)
 			err = l.awaitCallback(ctx, t, called)
-			t.unwatch = l.watch(t.leave)
+			t.watch = l.watch(t.leave)
 		}
-		outcome <- t.end(cmp.Or(err, ctx.Err()))
+		outcome <- l.end(t, cmp.Or(err, ctx.Err()))
 	}()
 	defer func() { called <- errCallbackPanicked }() // It is received only if the callback has sent nothing.
 	for due := inserted; ; due = nil {
@@ -135,9 +138,9 @@ func (l *Log) awaitCallback(ctx context.Context, t *transaction, called <-chan e
 			return ctx.Err()
 		case <-time.After(l.stall()):
 			if l.hasOneConnection() {
-				unwatch := l.watch(t.leave)
+				watch := l.watch(t.leave)
 				_ = l.abandonable(ctx, func() error { return t.conn.Raw(func(any) error { return nil }) }) // It waits for the driver.
-				unwatch()
+				watch.stop()
 			}
 		}
 	}

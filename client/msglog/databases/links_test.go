@@ -197,6 +197,7 @@ func TestOneSlowOrHungConnectionBlocksNoOtherAppend(t *testing.T) {
 			"each of two slow connections is given up":    {8, 9 * time.Second, (*link).slowTwice},
 			"a slow check keeps the only connection":      {1, 3 * time.Second, (*link).slowCheck},
 			"a late insert gets a rival":                  {8, time.Second, (*link).hungInsert},
+			"the only connection gets a rival":            {1, 6 * time.Second, (*link).hungInsert},
 			"a rival outlasts a short lock":               {8, time.Second, (*link).rivalBesideLock},
 			"a gap follows the only connection":           {1, time.Second, func(l *link) { l.gapAtHungCommit(false, false) }},
 			"a gap follows a shared transaction":          {4, time.Second, func(l *link) { l.gapAtHungCommit(true, false) }},
@@ -294,7 +295,9 @@ func (l *link) hungInsert() {
 		stored := make(chan struct{})
 		finish := l.hang("INSERT INTO", func() error {
 			defer close(stored)
-			receipts, err := l.log.AppendBatch(l.ctx, entries(room, 40))
+			ctx, cancel := context.WithTimeout(l.ctx, 5*time.Second) // A grace period of 6 s replaces no connection by then.
+			defer cancel()
+			receipts, err := l.log.AppendBatch(ctx, entries(room, 40))
 			if err == nil && receipts[0] != (msglog.Receipt{Seq: 1}) {
 				err = fmt.Errorf("got %+v", receipts[0])
 			}

@@ -1,0 +1,102 @@
+package databases
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"fmt"
+	"regexp"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client/clienttest"
+	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+)
+
+var (
+	beginRequest  = regexp.MustCompile(`begin|START TRANSACTION`)
+	commitRequest = regexp.MustCompile(`(?i)commit\b`)
+	pingRequest   = regexp.MustCompile(`-- ping|^\x01\x00\x00\x00\x0e$`)
+)
+
+func TestAPingDecidesWhetherASlowTransactionClosesItsConnection(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, d database) {
+		if d.Dialect == msglog.SQLite {
+			keepsItsConnection(t, d)
+			return
+		}
+		const grace, slowBegin, slowCommit = 6 * time.Second, 500 * time.Millisecond, 2500 * time.Millisecond
+		l := newLink(t, d, 4, grace)
+		for i, step := range []struct {
+			name                      string
+			wait, begin, commit, ping time.Duration
+			wantPing                  bool
+		}{
+			{name: "a quick transaction"},
+			{name: "a slow one on a quick connection", begin: slowBegin, commit: slowCommit, wantPing: true},
+			{name: "a slow link", begin: slowBegin, commit: slowCommit},
+			{name: "a slow connection", commit: slowCommit, ping: time.Second, wantPing: true},
+			{name: "another within the hang limit", commit: slowCommit},
+			{name: "another after it", wait: grace / 3, commit: slowCommit, ping: time.Second, wantPing: true},
+		} {
+			var committed, pinged atomic.Bool
+			l.before.Store(new(func(request []byte) {
+				switch {
+				case beginRequest.Match(request):
+					notify.Pause(l.ctx, step.begin)
+				case commitRequest.Match(request):
+					notify.Pause(l.ctx, step.commit)
+					committed.Store(true)
+				case pingRequest.Match(request) && committed.Load(): // An earlier one is the driver's own.
+					pinged.Store(true)
+					notify.Pause(l.ctx, step.ping)
+				}
+			}))
+			notify.Pause(l.ctx, step.wait)
+			l.stores(entries(fmt.Sprint("room", i), 1))
+			testenv.Eventually(t, testTimeout, "the pool is idle", func() bool { return l.db.Stats().InUse == 0 })
+			if closed := l.db.Stats().Idle == 0; pinged.Load() != step.wantPing || closed != (step.ping > 0) {
+				t.Fatalf("%s: pinged is %v, and closed is %v", step.name, pinged.Load(), closed)
+			}
+		}
+	})
+}
+
+// deaf opens connections that fail each ping.
+type deaf struct {
+	through driver.Driver
+	source  string
+}
+
+type deafConn struct{ driver.Conn }
+
+func (deafConn) Ping(context.Context) error { return context.DeadlineExceeded }
+func (d deaf) Driver() driver.Driver        { return d.through }
+
+func (d deaf) Connect(context.Context) (driver.Conn, error) {
+	conn, err := d.through.Open(d.source)
+	return deafConn{conn}, err
+}
+
+// A database in memory would end with its connection.
+func keepsItsConnection(t *testing.T, d database) {
+	plain := d.Open(t)
+	db := sql.OpenDB(deaf{through: plain.Driver(), source: d.Source})
+	defer db.Close()
+	log, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: clienttest.Start(t, 1).Client(t), Space: "conv"})
+	must(t, err)
+	_, err = plain.Exec(log.Schema())
+	must(t, err)
+	_, err = log.AppendWith(t.Context(), "room", "a", nil, func(*sql.Tx, int64) error {
+		notify.Pause(t.Context(), time.Second)
+		return nil
+	})
+	must(t, err)
+	testenv.Eventually(t, testTimeout, "the pool is idle", func() bool { return db.Stats().InUse == 0 })
+	if db.Stats().Idle == 0 {
+		t.Error("the log has closed the connection")
+	}
+}
