@@ -38,14 +38,13 @@ func (l *Log) idleLimit(tickets []ticket) time.Duration {
 // again for a long gap, so the transaction notes when it began. A second range gets the whole time, or a slow upload
 // might never arrive.
 func (d *delivery) writeLimited(ctx context.Context, runs []*run, tickets []ticket, insert func(*transaction) error) error {
-	limit := d.idleLimit(tickets)
-	if limit < d.hungAfter() && (d.shared || d.hasOneConnection()) && !slices.ContainsFunc(runs, func(r *run) bool { return r.ranges > 1 }) {
+	if (d.shared || d.hasOneConnection()) && !slices.ContainsFunc(runs, func(r *run) bool { return r.ranges > 1 }) {
 		for _, t := range joined(tickets) {
 			d.writing.Store(t.position, time.Now())
 			defer d.writing.Delete(t.position)
 		}
 	}
-	return d.write(ctx, limit, insert)
+	return d.write(ctx, d.idleLimit(tickets), insert)
 }
 
 // hasWaited reports whether a run has waited long enough to void a long gap below its range.

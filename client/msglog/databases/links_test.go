@@ -188,6 +188,7 @@ func TestOneSlowOrHungConnectionBlocksNoOtherAppend(t *testing.T) {
 		if d.Dialect == msglog.SQLite {
 			return // It has no connections.
 		}
+		reported := &client.Hole{}
 		for name, c := range map[string]struct {
 			pool  int
 			grace time.Duration
@@ -199,9 +200,10 @@ func TestOneSlowOrHungConnectionBlocksNoOtherAppend(t *testing.T) {
 			"a late insert gets a rival":                  {8, time.Second, (*link).hungInsert},
 			"the only connection gets a rival":            {1, 6 * time.Second, (*link).hungInsert},
 			"a rival outlasts a short lock":               {8, time.Second, (*link).rivalBesideLock},
-			"a gap follows the only connection":           {1, time.Second, func(l *link) { l.gapAtHungCommit(false, false) }},
-			"a gap follows a shared transaction":          {4, time.Second, func(l *link) { l.gapAtHungCommit(true, false) }},
-			"a gap follows a second range":                {4, time.Second, func(l *link) { l.gapAtHungCommit(true, true) }},
+			"a gap follows the only connection":           {1, time.Second, func(l *link) { l.gapAtHungCommit(reported, false, false) }},
+			"a gap follows a shared transaction":          {4, time.Second, func(l *link) { l.gapAtHungCommit(reported, true, false) }},
+			"a gap follows a second range":                {4, time.Second, func(l *link) { l.gapAtHungCommit(reported, true, true) }},
+			"a gap follows a single message":              {1, time.Second, func(l *link) { l.gapAtHungCommit(nil, false, false) }},
 			"a slow upload keeps its numbers":             {1, time.Second, (*link).slowUpload},
 			"a callback hangs on the only connection":     {1, time.Second, (*link).hungCallbackStatement},
 			"the only connection hangs at its handover":   {1, time.Second, (*link).hungHandover},
@@ -333,9 +335,9 @@ func (s scripted) AllocMany(context.Context, []client.Request) ([]client.Result,
 	return []client.Result{<-s}, nil
 }
 
-// A commit has hung for longer than the grace period when a writer finds a long gap there. The reported gap gives
+// A commit has hung for longer than the grace period when a writer finds a long gap there. A reported gap gives
 // that transaction the strict limit.
-func (l *link) gapAtHungCommit(share, secondRange bool) {
+func (l *link) gapAtHungCommit(reported *client.Hole, share, secondRange bool) {
 	numbers := make(scripted, 4)
 	l.cfg.Numbers, l.cfg.ShareTransactions = numbers, share
 	l.renewLog()
@@ -348,7 +350,7 @@ func (l *link) gapAtHungCommit(share, secondRange bool) {
 	if secondRange {
 		numbers <- client.Result{First: 1}
 	}
-	for _, r := range []client.Result{{First: 2, Discontinuity: &client.Hole{}}, {First: 100}, {First: 101}} {
+	for _, r := range []client.Result{{First: 2, Discontinuity: reported}, {First: 100}, {First: 101}} {
 		numbers <- r
 	}
 	finish := l.hang(`COMMIT\b`, func() error { return add("hung") })
