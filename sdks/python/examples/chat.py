@@ -104,8 +104,8 @@ async def follow(db: psycopg.AsyncConnection, space: seqsvr.AsyncSpace, rooms: l
                 await news.wait()
             await asyncio.sleep(TICK)
             due = [(room, report) for room, report in behind.items() if tick % report.pause == 0]
-            for first in range(0, len(due), ROOMS_PER_QUERY):
-                await read(dict(due[first : first + ROOMS_PER_QUERY]))
+            for batch in itertools.batched(due, ROOMS_PER_QUERY, strict=False):
+                await read(dict(batch))
 
     async def read(due: dict[str, Report]) -> None:
         waited = [(time.monotonic() - report.time) * 1000 for report in due.values()]

@@ -15,7 +15,6 @@ def is_loopback(host: str) -> bool | None:
         address = ipaddress.ip_address(host)
     except ValueError:
         return True if host == "localhost" else None
-    address = getattr(address, "ipv4_mapped", None) or address
     return address.is_loopback or address.is_unspecified
 
 

@@ -6,9 +6,9 @@ from uuid import UUID
 
 from ._errors import invalid
 
-Key = str | int | UUID
-RequestId = str | UUID
-Number = int | str
+type Key = str | int | UUID
+type RequestId = str | UUID
+type Number = int | str
 
 COUNT_MAX = 2**32 - 1
 NUMBER_MAX = 2**63 - 1

@@ -1,13 +1,11 @@
 """The asyncio client, which the blocking client also uses."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Self, Unpack
 
 from . import _calls as calls
 from ._arguments import KEY_BYTES_MAX, Key, Number, RequestId, text
@@ -21,12 +19,6 @@ from ._remote import Remote
 from ._results import Advanced, Allocation, Difference, Gap, ParsedId
 from ._router import Router
 from ._watch import AsyncWatch
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-T = TypeVar("T")
-K = TypeVar("K", bound=Key)
 
 
 def _wake(finished: asyncio.Future[None]) -> None:
@@ -106,7 +98,7 @@ class AsyncClient:
         for _ in range(2):  # cancelled tasks abort their connections, and the loop then closes the sockets
             await asyncio.sleep(0)
 
-    async def __aenter__(self) -> AsyncClient:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:
@@ -131,7 +123,7 @@ class AsyncClient:
         else:
             call.start(state.router, state.backend)
 
-    async def _run(self, call: Call[T], timeout: float | None) -> list[T | SeqsvrError]:
+    async def _run[T](self, call: Call[T], timeout: float | None) -> list[T | SeqsvrError]:
         loop = asyncio.get_running_loop()
         finished: asyncio.Future[None] = loop.create_future()
         call.begin(positive("timeout", timeout, self._timeout), partial(_wake, finished))
@@ -178,7 +170,7 @@ class AsyncSpace:
         """Counts the numbers issued after `last`, the highest number that a reader has."""
         return only(await self._client._run(calls.diff(self.name, [(key, last)]), timeout))
 
-    async def diff_many(self, last: Mapping[K, Number], *, timeout: float | None = None) -> list[Difference | SeqsvrError]:
+    async def diff_many[K: Key](self, last: Mapping[K, Number], *, timeout: float | None = None) -> list[Difference | SeqsvrError]:
         """Like `diff`, for a mapping from keys to last numbers. The results are in its order."""
         return await self._client._run(calls.diff(self.name, last.items()), timeout)
 

@@ -1,7 +1,5 @@
 """What a client needs from a cluster, real or fake."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple, Protocol
@@ -13,7 +11,7 @@ from ._permit import Permit
 from ._router import Route
 from ._wire import Json, Lane
 
-Outcome = Json | SeqsvrError
+type Outcome = Json | SeqsvrError
 
 
 @dataclass(slots=True, eq=False)

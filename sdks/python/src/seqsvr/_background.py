@@ -1,20 +1,15 @@
 """The event loop on which the blocking clients of a process send their requests."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import selectors
 from collections.abc import Coroutine
-from typing import TypeVar
 
 from ._clock import monotonic
 from ._config import log
 from ._errors import UnavailableError
 from ._tasks import is_current
 from ._threads import new_signal, start_thread, unpatched
-
-T = TypeVar("T")
 
 
 class _Loop(asyncio.SelectorEventLoop):
@@ -58,7 +53,7 @@ def _serve(served: asyncio.AbstractEventLoop) -> None:
     while True:
         try:
             served.run_forever()
-        except (SystemExit, KeyboardInterrupt):  # the only exceptions that a task passes on to its loop
+        except SystemExit, KeyboardInterrupt:  # the only exceptions that a task passes on to its loop
             log.exception("restarting the background loop")
 
 
@@ -78,7 +73,7 @@ def loop() -> asyncio.AbstractEventLoop:
     return current
 
 
-def run(work: Coroutine[object, None, T], seconds: float) -> T:
+def run[T](work: Coroutine[object, None, T], seconds: float) -> T:
     """Runs a coroutine in the background, and waits for it for a limited time."""
     try:
         current = loop()

@@ -1,13 +1,11 @@
 """The blocking client."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, TypeVar
+from typing import Self, Unpack
 
 from . import _background as background
 from . import _calls as calls
@@ -21,16 +19,10 @@ from ._results import Advanced, Allocation, Difference, Gap, ParsedId, Update
 from ._threads import new_signal
 from ._watch import AsyncWatch
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-T = TypeVar("T")
-K = TypeVar("K", bound=Key)
-
 PATIENCE = 10.0  # seconds for a step of the background thread that involves no node
 
 
-def _apply(function: Callable[[], T]) -> T:
+def _apply[T](function: Callable[[], T]) -> T:
     async def work() -> T:
         return function()
 
@@ -73,13 +65,13 @@ class Client:
         """Fails pending calls, ends watches and closes the connections."""
         background.run(self._client.close(), PATIENCE)
 
-    def __enter__(self) -> Client:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *exc_info: object) -> None:
         self.close()
 
-    def _run(self, call: Call[T], timeout: float | None) -> list[T | SeqsvrError]:
+    def _run[T](self, call: Call[T], timeout: float | None) -> list[T | SeqsvrError]:
         """The caller keeps the deadline itself, so the call ends in time whatever becomes of the background thread."""
         client, loop, finished = self._client, background.loop(), new_signal()
         call.begin(positive("timeout", timeout, client._timeout), finished.set)
@@ -129,7 +121,7 @@ class Space:
         """Counts the numbers issued after `last`, the highest number that a reader has."""
         return only(self._client._run(calls.diff(self.name, [(key, last)]), timeout))
 
-    def diff_many(self, last: Mapping[K, Number], *, timeout: float | None = None) -> list[Difference | SeqsvrError]:
+    def diff_many[K: Key](self, last: Mapping[K, Number], *, timeout: float | None = None) -> list[Difference | SeqsvrError]:
         """Like `diff`, for a mapping from keys to last numbers. The results are in its order."""
         return self._client._run(calls.diff(self.name, last.items()), timeout)
 
@@ -180,7 +172,7 @@ class Watch:
         if self._pid == os.getpid():
             _apply(self._watch.close)
 
-    def __iter__(self) -> Watch:
+    def __iter__(self) -> Self:
         return self
 
     def __next__(self) -> Update:
@@ -189,7 +181,7 @@ class Watch:
             raise StopIteration
         return update
 
-    def __enter__(self) -> Watch:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *exc_info: object) -> None:
@@ -206,9 +198,8 @@ async def _next(watch: AsyncWatch) -> Update | None:
 
 
 async def _next_within(watch: AsyncWatch, timeout: float) -> Update | None:
-    reader = asyncio.create_task(_next(watch))
     try:
-        await asyncio.wait([reader], timeout=timeout)
-        return reader.result() if reader.done() else None
-    finally:
-        reader.cancel()
+        async with asyncio.timeout(timeout):
+            return await _next(watch)
+    except TimeoutError:
+        return None

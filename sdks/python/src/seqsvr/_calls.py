@@ -1,12 +1,10 @@
 """The calls that both clients make: their arguments as entries, and their outcomes as results."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import fields
 from datetime import datetime
 from functools import lru_cache
-from typing import Any, Generic, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 from . import _timing as timing
@@ -34,14 +32,12 @@ from ._results import Advanced, Allocation, CallEvent, Difference, Gap, ParsedId
 from ._router import Router
 from ._wire import Json, Lane
 
-T = TypeVar("T")
-
 OVERLOADED = "not sent: more calls are waiting than the cluster can answer in time"
 
 _lane = lru_cache(256)(Lane)  # The calls on a space share their lanes.
 
 
-class Call(Generic[T]):
+class Call[T]:
     """What a caller asks for, and its progress. Its timeout or cancellation ends its own entries, and never a shared request.
 
     It has no entries while it waits for room. The loop sets `entries` and then reads `_abandoned`, and
@@ -199,7 +195,7 @@ class Call(Generic[T]):
             log.exception("the on_call hook failed")
 
 
-def only(results: list[T | SeqsvrError]) -> T:
+def only[T](results: list[T | SeqsvrError]) -> T:
     """Returns the result of a call with one key, or raises its error."""
     result = results[0]
     if isinstance(result, SeqsvrError):

@@ -10,7 +10,7 @@ from ._results import CallEvent
 
 log = logging.getLogger("seqsvr")
 
-Path = str | os.PathLike[str]
+type Path = str | os.PathLike[str]
 
 
 class Options(TypedDict, total=False):

@@ -23,8 +23,8 @@ COMMON_HEADERS = "User-Agent: seqsvr-python\r\nAccept-Encoding: identity\r\n"
 class Connection(asyncio.BufferedProtocol):
     """Carries one request at a time. Its coroutines raise OSError.
 
-    A timeout fails the connection instead of cancelling the task that uses it, because
-    asyncio.wait_for can lose a concurrent cancellation before Python 3.12.
+    A timeout fails the connection instead of cancelling a task, because
+    a request that `send` writes has a listener and no task.
     """
 
     def __init__(self) -> None:

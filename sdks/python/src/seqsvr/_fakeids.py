@@ -8,7 +8,7 @@ import base64
 import re
 import time
 import uuid
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 from ._arguments import NUMBER_MAX
 from ._errors import invalid
@@ -88,7 +88,7 @@ def _is_uuid(text: str, version: int) -> bool:
 
 def _time_text(milliseconds: int) -> str:
     try:
-        at = datetime(1970, 1, 1, tzinfo=timezone.utc) + timedelta(milliseconds=milliseconds)
+        at = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=milliseconds)
     except OverflowError:
         raise invalid("the ID's time is after the year 9999") from None
     return f"{at:%Y-%m-%dT%H:%M:%S.%f}".rstrip("0").rstrip(".") + "Z"

@@ -21,7 +21,7 @@ class Place:
     keys: Sequence[Key]
     ahead: int = 0
     """How many earlier writes of the same keys have not started."""
-    behind: list["Place"] | None = None
+    behind: list[Place] | None = None
     start: Callable[[], None] | None = None
     """Set once the call has room, or has ended."""
 

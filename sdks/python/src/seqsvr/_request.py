@@ -98,7 +98,7 @@ def problem_of(status: int, body: bytes) -> Json:
         fields = json.loads(body)
         required = {name: fields[name] for name in ("kind", "detail", "remedy", "may_have_allocated")}
         return required | {name: fields.get(name) for name in ("overloaded", "set_down")}
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         return {
             "kind": "unauthorized" if status in (401, 403) else "unexpected_reply",
             "detail": f"HTTP status {status} without a seqsvr error",

@@ -3,11 +3,8 @@
 from bisect import bisect_right
 from collections.abc import Callable
 from hashlib import sha256
-from typing import Generic, TypeVar
 
 from ._wire import Json
-
-R = TypeVar("R")
 
 DENSE_UID_MAX = 2**32 - 1
 UID_MAX = 2**64 - 1
@@ -26,7 +23,7 @@ def position_of(space: Json, key: str) -> int | None:
     return ((x ^ (x >> 31)) & ~1) | (~uid & 1) | (DENSE_UID_MAX + 1)
 
 
-class RouteTable(Generic[R]):
+class RouteTable[R]:
     """`route_to` makes the result of lookups from a Set, an owner, and whether the space is exact.
 
     The owner is "" if any node of the Set will do.

@@ -1,7 +1,5 @@
 """One event stream of a watch."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

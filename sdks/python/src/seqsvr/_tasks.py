@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine
 
-Work = Callable[[], Coroutine[object, None, None]]
+type Work = Callable[[], Coroutine[object, None, None]]
 
 
 def spawn(loop: asyncio.AbstractEventLoop, work: Work) -> asyncio.Task[None]:

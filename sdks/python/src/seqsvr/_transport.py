@@ -21,7 +21,7 @@ from ._wire import Json
 CLUSTER_HEADER = "seqsvr-cluster-id"
 STREAM_LINE_MAX = 1 << 20  # bytes; no event of a node comes near this size
 
-Done = Callable[[Json | Exception], None]
+type Done = Callable[[Json | Exception], None]
 
 _encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), check_circular=False).encode
 _decode = json.JSONDecoder().decode

@@ -1,10 +1,9 @@
 """A watch whose keys can change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
+from typing import Self
 
 from ._arguments import Key, key_list, key_text
 from ._backend import Backend, Sink
@@ -58,7 +57,7 @@ class AsyncWatch:
         self._on_close(self)
         self._feed.close()
 
-    def __aiter__(self) -> AsyncWatch:
+    def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> Update:
@@ -69,7 +68,7 @@ class AsyncWatch:
             await self._readable.wait()
         raise self._error or StopAsyncIteration
 
-    async def __aenter__(self) -> AsyncWatch:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:

@@ -2,7 +2,7 @@
 
 from typing import Any, NamedTuple
 
-Json = dict[str, Any]
+type Json = dict[str, Any]
 
 ECHOED_KEY_BYTES_MAX = 256  # in its error for a longer key, a node leaves out the middle of the key
 

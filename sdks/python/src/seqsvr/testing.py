@@ -36,7 +36,7 @@ class _Counter:
     value: int = 0
     gaps: list[Json] = field(default_factory=list)
     allocations: dict[uuid.UUID, Json] = field(default_factory=dict)
-    watchers: set[tuple["_FakeFeed", str]] = field(default_factory=set)
+    watchers: set[tuple[_FakeFeed, str]] = field(default_factory=set)
     """Each feed with its spelling of the key."""
 
     def raise_to(self, value: int) -> None:
