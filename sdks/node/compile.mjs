@@ -1,12 +1,11 @@
 // Installs the development tools if they are missing or outdated, and compiles the sources into dist/.
 // npm also runs it to install this folder, so it must work on Windows.
 import { execSync } from "node:child_process";
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import { copyFileSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import process from "node:process";
-import { fileURLToPath, URL } from "node:url";
 
-process.chdir(fileURLToPath(new URL(".", import.meta.url)));
+process.chdir(import.meta.dirname);
 const toStderr = { stdio: [0, 2, 2] };
 const read = (/** @type {string} */ path) => (existsSync(path) ? readFileSync(path, "utf8") : "");
 
@@ -20,7 +19,7 @@ if (read("package-lock.json") !== read("node_modules/.installed")) {
 const projects = ["tsconfig.json", "tsconfig.esm.json"];
 const sources = ["src", "conformance"].flatMap((dir) => readdirSync(dir).map((name) => `${dir}/${name}`));
 const texts = ["package-lock.json", ...projects, ...sources].map(read);
-const inputs = createHash("sha256").update(texts.join("")).digest("hex");
+const inputs = hash("sha256", texts.join(""));
 if (inputs !== read("dist/.inputs")) {
   rmSync("dist", { recursive: true, force: true });
   for (const project of projects) execSync(`node node_modules/typescript/bin/tsc --project ${project}`, toStderr);

@@ -85,9 +85,9 @@ export class Calls implements Host {
   /** The hook runs after the call, in the async context that is current now. */
   reporter(): ((event: CallEvent) => void) | undefined {
     if (!this.#onCall) return undefined;
-    let publish: ((event: CallEvent) => void) | undefined;
-    void new Promise<CallEvent>((resolve) => (publish = resolve)).then((event) => this.#report(event));
-    return publish;
+    const { promise, resolve } = Promise.withResolvers<CallEvent>();
+    void promise.then((event) => this.#report(event));
+    return resolve;
   }
 
   /** Checks a call's options, and returns its timeout. */

@@ -162,8 +162,8 @@ export class Cluster {
     const known = new Map([...this.#discovered, ...this.seeds].map((node) => [node.url.href, node]));
     const found = new Map<string, Node>();
     for (const address of addresses) {
-      if (!/^[\w.:[\]-]+$/.test(address) || !URL.canParse(`${scheme}://${address}`)) continue;
-      const url = new URL(`${scheme}://${address}`);
+      const url = URL.parse(`${scheme}://${address}`);
+      if (!url || !/^[\w.:[\]-]+$/.test(address)) continue;
       const node = known.get(url.href) ?? new Node(url, false);
       if (tunnelled && !node.seed && !isLoopback(url.hostname)) continue;
       node.address = address;
@@ -351,7 +351,7 @@ function defaultUrl({ ca, cert }: TlsPaths): string {
 
 /** The errors do not quote the URL, because it may hold a password. */
 function parseUrl(text: string, index: number): URL {
-  const url = URL.canParse(text) ? new URL(text) : undefined;
+  const url = URL.parse(text);
   if (url?.protocol !== "http:" && url?.protocol !== "https:") {
     throw invalid(`URL ${index + 1} is invalid: want http://HOST:PORT or https://HOST:PORT`);
   }

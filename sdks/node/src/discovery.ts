@@ -85,14 +85,14 @@ export class Discovery {
     const addresses = table.sets.flatMap((set) => set.nodes);
     this.#nodes = this.cluster.discover(addresses);
     const ignored = this.cluster.tunnelled ? addresses.find((address) => !this.#nodes.has(address)) : undefined;
-    if (ignored !== undefined && [...this.#nodes.values()].every((node) => node.seed)) {
+    if (ignored !== undefined && this.#nodes.values().every((node) => node.seed)) {
       this.#explain(
         `they are on loopback without TLS, as a tunnel is, and the token would travel to ${ignored} in clear text`,
         "Set SEQ_DISCOVERY=on if that network is safe",
       );
     }
     this.#table = table;
-    if (this.#installed || [...this.#nodes.values()].some((node) => node.reachable)) this.#install();
+    if (this.#installed || this.#nodes.values().some((node) => node.reachable)) this.#install();
   }
 
   /** Until some node is reachable, routes would only split the batches that go to a proxy. */

@@ -109,7 +109,7 @@ export class Dispatcher implements Backend {
 
   #dropIdleScopes(): void {
     for (const [space, scopes] of this.#scopes) {
-      if ([...scopes.values()].every((scope) => scope.lines.size === 0)) this.#scopes.delete(space);
+      if (scopes.values().every((scope) => scope.lines.size === 0)) this.#scopes.delete(space);
     }
   }
 

@@ -54,8 +54,8 @@ export class Exchange implements User, Receiver {
   activeAt = performance.now();
   /** Whether a whole timeout has passed in silence. */
   timedOut = false;
-  #resolve!: (response: Response) => void;
-  #reject!: (failure: Failure) => void;
+  readonly #resolve: (response: Response) => void;
+  readonly #reject: (failure: Failure) => void;
   #parser: Parser | undefined;
   #sent = false;
   #ended = false;
@@ -76,10 +76,7 @@ export class Exchange implements User, Receiver {
     /** What the peer must pass before it gets the request and its token. */
     private probe: Probe | undefined,
   ) {
-    this.done = new Promise((resolve, reject) => {
-      this.#resolve = resolve;
-      this.#reject = reject;
-    });
+    ({ promise: this.done, resolve: this.#resolve, reject: this.#reject } = Promise.withResolvers<Response>());
     connection.user = request.exchange = this;
     // The calls' own timers keep the process alive, but a watch has none.
     this.#timer = setTimeout(() => this.#onTimeout(), request.timeout);

@@ -1,5 +1,5 @@
 // Finds a key's Set and owner in the reply of GET /v1/routes. See sdks/conformance/routes.json for examples.
-import crypto from "node:crypto";
+import { hash } from "node:crypto";
 
 export interface SpaceJson {
   name: string;
@@ -23,15 +23,9 @@ interface Range<R> {
 
 const maxDenseUid = 0xffff_ffffn;
 
-// crypto.hash is twice as fast, but needs Node.js 20.12.
-const sha256 =
-  typeof crypto.hash === "function"
-    ? (text: string) => crypto.hash("sha256", text)
-    : (text: string) => crypto.createHash("sha256").update(text).digest("hex");
-
 /** Returns undefined for a key that is not of the space's kind. */
 export function positionOf(space: SpaceJson, key: string): bigint | undefined {
-  if (space.kind === "name") return BigInt(`0x${sha256(`${space.name}\0${key}`).slice(0, 16)}`);
+  if (space.kind === "name") return BigInt(`0x${hash("sha256", `${space.name}\0${key}`).slice(0, 16)}`);
   if (!/^\d{1,128}$/.test(key)) return undefined;
   const uid = BigInt(key);
   if (uid <= maxDenseUid) return uid;

@@ -68,8 +68,7 @@ test("a key keeps its order and its request ID across busy replies", async (t) =
 });
 
 test("a deadline or a cancellation ends only its own call", async (t) => {
-  let open;
-  const gate = new Promise((resolve) => (open = resolve));
+  const { promise: gate, resolve: open } = Promise.withResolvers();
   const node = await mockNode(t, () => gate);
   const conv = connect(t, [node]).space("conv");
   const controller = new AbortController();
@@ -97,8 +96,7 @@ test("calls leave dead, silent and broken nodes", async (t) => {
 test("a slow reply from the node that was left does not lengthen the wait for the next one", async (t) => {
   let now = 0;
   t.mock.method(performance, "now", () => now);
-  let elect;
-  const election = new Promise((resolve) => (elect = resolve));
+  const { promise: election, resolve: elect } = Promise.withResolvers();
   const streams = [];
   const intercept = ({ url }, response) => (url.startsWith("/v1/watch") ? streams.push(response) : election);
   const nodes = [await mockNode(t, intercept), await mockNode(t, intercept)];

@@ -135,7 +135,7 @@ test("calls and watches reach a real node while nock is loaded", async (t) => {
     return url.startsWith("/v1/watch") && response.write('data: {"key":"a","current":"5"}\n\n');
   });
   const script = `
-    require("nock")("http://mocked.test").get("/").reply(200);
+    require("nock").default("http://mocked.test").get("/").reply(200);
     const client = new (require("seqsvr").Client)(), conv = client.space("conv");
     conv.alloc("a").then(() => conv.alloc("a")).then(async ({ first }) => {
       console.log(first, (await conv.watch(["a"]).next()).value.current);
