@@ -35,7 +35,9 @@
     <module name="SimplifyBooleanReturn"/>
     <module name="StringLiteralEquality"/>
     <module name="TypeName"/>
+    <module name="UnusedCatchParameterShouldBeUnnamed"/>
     <module name="UnusedImports"/>
+    <module name="UnusedLambdaParameterShouldBeUnnamed"/>
     <module name="UnusedLocalVariable"/>
     <module name="UpperEll"/>
     <module name="WhitespaceAfter"/>

@@ -165,7 +165,7 @@ public class Chat {
                 }
                 cursors.put(room, cursor);
                 boolean waits = row.getBoolean("waiting") && !hasMessage;
-                behind.computeIfPresent(room, (key, r) -> cursor >= r.number() ? null
+                behind.computeIfPresent(room, (_, r) -> cursor >= r.number() ? null
                         : new Report(room, r.number(), r.nanos(), waits ? Math.min(2 * r.pause(), 16) : 1));
             }
         }

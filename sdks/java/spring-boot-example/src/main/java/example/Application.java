@@ -16,7 +16,7 @@ public class Application {
 
     @Bean
     ApplicationRunner allocate(SeqsvrClient seqsvr, HealthEndpoint health) {
-        return arguments -> {
+        return _ -> {
             System.out.println("allocated " + seqsvr.space("chat").alloc("spring").first());
             System.out.println("seqsvr is " + health.healthForPath("seqsvr").getStatus());
         };

@@ -49,7 +49,7 @@ final class Addresses {
     boolean isLoopbackLiteral() {
         try {
             return LOOPBACK.matcher(host).matches() || host.startsWith("[") && isLoopback(InetAddress.getByName(host));
-        } catch (UnknownHostException e) {
+        } catch (UnknownHostException _) {
             return false;
         }
     }
@@ -61,7 +61,7 @@ final class Addresses {
         }
         try {
             return (connected == null ? recall() : List.of(connected)).stream().noneMatch(Addresses::isLoopback);
-        } catch (UnknownHostException e) {
+        } catch (UnknownHostException _) {
             return false;
         }
     }

@@ -119,12 +119,12 @@ public final class AsyncSpace {
     }
 
     Call<List<Gap>> gapsCall(String key) {
-        return call(Operation.GAPS, only(key), i -> new Entry.Arguments(Check.key(key), Map.of()));
+        return call(Operation.GAPS, only(key), _ -> new Entry.Arguments(Check.key(key), Map.of()));
     }
 
     Call<Advanced> advanceCall(String key, long to, boolean ifNone) {
         return call(Operation.ADVANCE, only(key),
-                i -> new Entry.Arguments(Check.key(key), Map.of("to", Check.number("to", to), "if_none", ifNone)));
+                _ -> new Entry.Arguments(Check.key(key), Map.of("to", Check.number("to", to), "if_none", ifNone)));
     }
 
     private <T> Call<T> call(Operation operation, List<String> keys, IntFunction<Entry.Arguments> prepare) {

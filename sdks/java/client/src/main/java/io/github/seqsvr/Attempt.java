@@ -68,7 +68,7 @@ final class Attempt {
 
     /** Returns a value or a Failure for each job. */
     List<Object> send() {
-        window = jobs.isEmpty() ? null : route.windowOf(jobs.get(0).entry.operation);
+        window = jobs.isEmpty() ? null : route.windowOf(jobs.getFirst().entry.operation);
         long now = Threads.now();
         if (isCongested(now)) {
             jobs.forEach(job -> refuseIfLate(job.entry, now, 0, "not sent: the Set is overloaded"));
@@ -77,7 +77,7 @@ final class Attempt {
         if (jobs.isEmpty()) {
             return List.of();
         }
-        head = jobs.get(0).entry;
+        head = jobs.getFirst().entry;
         int failures = 0;
         for (Job job : jobs) {
             job.entry.beginAttempt(node.name);
@@ -391,7 +391,7 @@ final class Attempt {
                 }
                 outcomes.add(result.has("error") ? Failure.of(result.object("error")) : head.operation.decode(result));
             }
-        } catch (RuntimeException e) {
+        } catch (RuntimeException _) {
             throw misfit(Failure.malformed());
         }
         if (outcomes.size() != jobs.size()) {

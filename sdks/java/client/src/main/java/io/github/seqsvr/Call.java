@@ -71,7 +71,7 @@ final class Call<T> {
             if (!finished.await(timeoutMillis, TimeUnit.MILLISECONDS)) {
                 expire();
             }
-        } catch (InterruptedException e) {
+        } catch (InterruptedException _) {
             abandon("cancelled", "the thread was interrupted");
             Thread.currentThread().interrupt();
         }
@@ -82,7 +82,7 @@ final class Call<T> {
     }
 
     T await() {
-        Result<T> result = awaitAll().get(0);
+        Result<T> result = awaitAll().getFirst();
         if (!result.isOk()) {
             result.error().fillInStackTrace(); // show the caller instead of the thread that read the reply
         }
@@ -94,7 +94,7 @@ final class Call<T> {
     }
 
     CompletableFuture<T> future() {
-        return future(results -> results.get(0).get());
+        return future(results -> results.getFirst().get());
     }
 
     /** When this returns, every key has an outcome. */
@@ -160,7 +160,7 @@ final class Call<T> {
             }
         };
         if (start(() -> client.callbacks.execute(deliver))) {
-            future.whenComplete((value, error) -> abandon("cancelled", "the call was cancelled"));
+            future.whenComplete((_, _) -> abandon("cancelled", "the call was cancelled"));
         } else {
             complete.run();
         }

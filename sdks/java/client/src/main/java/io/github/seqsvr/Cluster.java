@@ -99,7 +99,7 @@ final class Cluster {
         static Request background(Purpose purpose, String path) {
             AtomicInteger waits = new AtomicInteger();
             return new Request("GET", path, () -> "", BACKGROUND_TIMEOUT_MILLIS,
-                    () -> waits.incrementAndGet() < BACKGROUND_WAITS, null, used -> { }, purpose);
+                    () -> waits.incrementAndGet() < BACKGROUND_WAITS, null, _ -> { }, purpose);
         }
 
         boolean isBackground() {
@@ -174,7 +174,7 @@ final class Cluster {
      */
     int attemptTimeout(int failures, String topic) {
         int rounds = failures / Math.max(3, seeds.size());
-        int doubled = attemptTimeoutMillis << Math.min(3, Math.max(0, rounds - 1));
+        int doubled = attemptTimeoutMillis << Math.clamp(rounds - 1, 0, 3);
         Latency latency = latencies.get(topic);
         long measured = latency == null ? 0 : latency.bound() + transitMillis();
         return (int) Math.min(Math.max(doubled, measured), 8L * attemptTimeoutMillis);
@@ -186,7 +186,7 @@ final class Cluster {
     }
 
     void recordLatency(String topic, long millis) {
-        latencies.computeIfAbsent(topic, name -> new Latency(false)).record(millis);
+        latencies.computeIfAbsent(topic, _ -> new Latency(false)).record(millis);
     }
 
     static long backoff(int failures) {
@@ -230,7 +230,7 @@ final class Cluster {
                         found.put(address, node);
                     }
                 }
-            } catch (RefusedException e) {
+            } catch (RefusedException _) {
                 // Other nodes forward its keys.
             }
         }
@@ -316,7 +316,7 @@ final class Cluster {
     }
 
     String send(Node node, Request request) throws Failure {
-        return send(node, request, hints -> { });
+        return send(node, request, _ -> { });
     }
 
     /** Returns the body of a successful reply. {@code onHints} runs for any reply. */
@@ -372,7 +372,7 @@ final class Cluster {
                 throw classify(node, request, Failure.ofReply(status, text), replyId);
             }
             return text;
-        } catch (SocketTimeoutException e) {
+        } catch (SocketTimeoutException _) {
             throw Failure.silence(request.timeoutMillis, sent);
         } catch (IOException e) {
             throw Failure.ofConnection(e, sent, answered);
@@ -608,7 +608,7 @@ final class Cluster {
         try {
             // Unlike URI, URL accepts host names with underscores, as containers often have.
             url = new URI(new URI(text).toASCIIString()).toURL();
-        } catch (URISyntaxException | IOException | IllegalArgumentException e) {
+        } catch (URISyntaxException | IOException | IllegalArgumentException _) {
             throw invalid;
         }
         if (!url.getProtocol().matches("https?") || url.getHost().isEmpty() || url.getPort() > 65_535) {

@@ -27,8 +27,8 @@ import javax.net.ssl.SSLSocket;
 /**
  * One HTTP/1.1 connection, used by one thread at a time. Any thread may close it.
  *
- * <p>The HttpClient of Java 17 cannot be closed, cannot time out a silent stream, and takes a body
- * before it has connected, which would hide whether a failed call may have allocated.
+ * <p>The JDK's HttpClient cannot time out a silent stream, and takes a body before it has connected,
+ * which would hide whether a failed call may have allocated.
  */
 final class Connection {
     private static final int MAX_LINE_BYTES = 16 * 1024;
@@ -216,7 +216,7 @@ final class Connection {
             boolean quiet = channel.read(ByteBuffer.allocate(1)) == 0;
             channel.configureBlocking(true);
             return quiet;
-        } catch (IOException e) {
+        } catch (IOException _) {
             return false;
         }
     }
@@ -225,7 +225,7 @@ final class Connection {
     void close() {
         try {
             channel.close();
-        } catch (IOException e) {
+        } catch (IOException _) {
             // The connection is of no more use either way.
         }
     }

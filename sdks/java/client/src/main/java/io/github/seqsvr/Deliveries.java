@@ -31,7 +31,7 @@ final class Deliveries {
             if (pending.get() > 0) {
                 TimeUnit.NANOSECONDS.timedWait(this, MAX_WAIT_NANOS);
             }
-        } catch (InterruptedException e) {
+        } catch (InterruptedException _) {
             // The wait only saves work, and the thread must go on to serve its lines.
         }
     }

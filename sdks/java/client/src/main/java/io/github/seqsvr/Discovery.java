@@ -76,7 +76,7 @@ final class Discovery {
         try {
             Json table = Json.parse(cluster.send(node, Cluster.Request.background(Cluster.Purpose.FETCH, "/v1/routes")));
             adopt(table, cluster.mayBeTunnelled());
-        } catch (Failure | RuntimeException e) {
+        } catch (Failure | RuntimeException _) {
             // Nodes forward the calls meanwhile.
         }
         synchronized (this) {
@@ -104,7 +104,7 @@ final class Discovery {
         mapVersion = table.number("map_version");
         sets = next;
         nodes = cluster.discover(addresses, tunnelled);
-        beyondTunnel = tunnelled && nodes.isEmpty() && !addresses.isEmpty() ? addresses.get(0) : null;
+        beyondTunnel = tunnelled && nodes.isEmpty() && !addresses.isEmpty() ? addresses.getFirst() : null;
         install();
     }
 

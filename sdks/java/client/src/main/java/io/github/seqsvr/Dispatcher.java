@@ -7,7 +7,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Queue;
-import java.util.Set;
+import java.util.SequencedSet;
 import java.util.concurrent.ThreadLocalRandom;
 
 /**
@@ -37,7 +37,7 @@ final class Dispatcher implements Backend {
     /** The threads that send the requests of one Set. */
     static final class Crew {
         /** The lanes that can send a request now, in the order in which they get their turn. */
-        private final Set<Lane> runnable = new LinkedHashSet<>();
+        private final SequencedSet<Lane> runnable = new LinkedHashSet<>();
         private int workers;
         /** How many of the workers are about to take a batch. */
         private int taking;
@@ -180,7 +180,7 @@ final class Dispatcher implements Backend {
             crew.workers--;
             return null;
         }
-        Lane lane = crew.runnable.iterator().next();
+        Lane lane = crew.runnable.getFirst();
         crew.runnable.remove(lane);
         lane.requests++;
         Batch batch = new Batch(lane, new ArrayList<>(), new ArrayList<>());

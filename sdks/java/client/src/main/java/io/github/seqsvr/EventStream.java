@@ -125,7 +125,7 @@ final class EventStream extends OutputStream implements Runnable {
                 }
                 Thread.sleep(Cluster.backoff(failures));
             }
-        } catch (InterruptedException e) {
+        } catch (InterruptedException _) {
             watch.fail(new UnavailableException("cancelled", "the watch's thread was interrupted"));
         }
     }
@@ -205,7 +205,7 @@ final class EventStream extends OutputStream implements Runnable {
         line.reset();
         try {
             cluster.send(node, request(wanted),
-                    hints -> restored = Long.parseLong("0" + connection.header("seqsvr-restored")));
+                    _ -> restored = Long.parseLong("0" + connection.header("seqsvr-restored")));
             return new Failure("unavailable", "the node ended the stream", 503, false);
         } catch (Failure failure) {
             return failure;
@@ -214,7 +214,7 @@ final class EventStream extends OutputStream implements Runnable {
 
     private Cluster.Request request(List<String> wanted) {
         int timeout = cluster.attemptTimeout(failures, "watch");
-        long heartbeat = Math.min(1000, Math.max(100, timeout * 5L / 14));
+        long heartbeat = Math.clamp(timeout * 5L / 14, 100, 1000);
         Map<String, Object> body = Map.of("space", space, "keys", wanted, "partial", true, "heartbeat_ms", heartbeat);
         String path = "/v1/watch?numbers=number&handover=true&resume=" + position;
         return new Cluster.Request("POST", path, () -> Json.write(body), timeout, () -> false, this, this::use);

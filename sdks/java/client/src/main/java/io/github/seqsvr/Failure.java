@@ -52,7 +52,7 @@ final class Failure extends Exception {
     static Failure ofReply(int status, String body) {
         try {
             return of(Json.parse(body));
-        } catch (RuntimeException e) {
+        } catch (RuntimeException _) {
             String kind = status == 401 || status == 403 ? "unauthorized" : "unexpected_reply";
             String remedy = status == 400 ? "use https:// if the node has TLS" : "check the URL";
             return new Failure(kind, "HTTP status " + status + " without a seqsvr error: " + remedy, status, status >= 500);

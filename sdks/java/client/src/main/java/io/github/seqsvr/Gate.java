@@ -1,7 +1,7 @@
 package io.github.seqsvr;
 
 import java.util.LinkedHashSet;
-import java.util.Set;
+import java.util.SequencedSet;
 import java.util.function.Consumer;
 
 /**
@@ -30,8 +30,8 @@ final class Gate {
     }
 
     int inFlight;
-    final Set<Ticket> waiting = new LinkedHashSet<>();
-    private final Set<Ticket> holding = new LinkedHashSet<>();
+    final SequencedSet<Ticket> waiting = new LinkedHashSet<>();
+    private final SequencedSet<Ticket> holding = new LinkedHashSet<>();
     // The most patient call that was recently refused, which proves that calls like it do not fit.
     private long refusedAt = Threads.NEVER;
     private long refusedTimeout;
@@ -54,8 +54,8 @@ final class Gate {
 
     /** Frees the room of the calls that were admitted up to the given time. */
     void expire(long admitted) {
-        while (!holding.isEmpty() && holding.iterator().next().admitted <= admitted) {
-            keep(holding.iterator().next(), 0);
+        while (!holding.isEmpty() && holding.getFirst().admitted <= admitted) {
+            keep(holding.getFirst(), 0);
         }
     }
 

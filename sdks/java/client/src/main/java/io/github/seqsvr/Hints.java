@@ -27,7 +27,7 @@ record Hints(boolean congested, long nodeNanos, long mapVersion, String set, lon
                 long setVersion = Long.parseLong(fields[2]);
                 return new Hints(congested, nodeNanos, Long.parseLong(fields[0]), fields[1], setVersion, preferred);
             }
-        } catch (NumberFormatException e) {
+        } catch (NumberFormatException _) {
             // The other hints still count.
         }
         return new Hints(congested, nodeNanos, 0, "", 0, "");
@@ -40,7 +40,7 @@ record Hints(boolean congested, long nodeNanos, long mapVersion, String set, lon
         }
         for (String metric : split(serverTiming, ',')) {
             List<String> parts = split(metric, ';');
-            if (!parts.get(0).equals("seqsvr")) {
+            if (!parts.getFirst().equals("seqsvr")) {
                 continue;
             }
             for (String parameter : parts) {

@@ -59,25 +59,26 @@ record Json(Map<String, Object> fields) {
 
     private static void write(StringBuilder out, Object value) {
         String separator = "";
-        if (value instanceof String text) {
-            quote(out, text);
-        } else if (value instanceof List<?> list) {
-            out.append('[');
-            for (Object item : list) {
-                write(out.append(separator), item);
-                separator = ",";
+        switch (value) {
+            case String text -> quote(out, text);
+            case List<?> list -> {
+                out.append('[');
+                for (Object item : list) {
+                    write(out.append(separator), item);
+                    separator = ",";
+                }
+                out.append(']');
             }
-            out.append(']');
-        } else if (value instanceof Map<?, ?> map) {
-            out.append('{');
-            for (Map.Entry<?, ?> field : map.entrySet()) {
-                write(out.append(separator), field.getKey());
-                write(out.append(':'), field.getValue());
-                separator = ",";
+            case Map<?, ?> map -> {
+                out.append('{');
+                for (Map.Entry<?, ?> field : map.entrySet()) {
+                    write(out.append(separator), field.getKey());
+                    write(out.append(':'), field.getValue());
+                    separator = ",";
+                }
+                out.append('}');
             }
-            out.append('}');
-        } else {
-            out.append(value);
+            case null, default -> out.append(value);
         }
     }
 
@@ -182,7 +183,7 @@ record Json(Map<String, Object> fields) {
             }
             try {
                 return Long.valueOf(word);
-            } catch (NumberFormatException e) {
+            } catch (NumberFormatException _) {
                 return Double.valueOf(word);
             }
         }

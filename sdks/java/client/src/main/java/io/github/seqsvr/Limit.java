@@ -76,7 +76,7 @@ final class Limit {
         if (isCongested(now) || keys >= CEILING) {
             return false;
         }
-        keys = Math.min(Math.max(keys, Math.max(2 * inFlight, INITIAL)), CEILING);
+        keys = Math.clamp(Math.max(keys, 2 * inFlight), INITIAL, CEILING);
         return true;
     }
 
@@ -121,7 +121,7 @@ final class Limit {
         }
         if (!isCongested(now)) {
             // Room that is not used is given up, so that an old burst does not leave the next surge unbounded.
-            keys = Math.min(Math.max(2 * round.peak, INITIAL), CEILING);
+            keys = Math.clamp(2 * round.peak, INITIAL, CEILING);
             return;
         }
         int fit = Math.max((int) (round.keys * (TARGET_DELAY + base) / round.busy) + 1, LEAST);

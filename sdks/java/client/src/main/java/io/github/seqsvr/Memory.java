@@ -95,7 +95,7 @@ final class Memory implements Backend {
             failures.remove();
             failuresUsed = 0;
         }
-        return repeated.get(0);
+        return repeated.getFirst();
     }
 
     private Counter counter(String space, String key) {
@@ -105,7 +105,7 @@ final class Memory implements Backend {
         if (space.equals("uid") && (!key.matches("0|[1-9][0-9]{0,9}") || Long.parseLong(key) > MAX_UID)) {
             throw Check.invalid("uid \"" + key + "\" is not an integer from 0 to " + MAX_UID + " without leading zeros");
         }
-        return counters.computeIfAbsent(List.of(space, key), name -> new Counter());
+        return counters.computeIfAbsent(List.of(space, key), _ -> new Counter());
     }
 
     private Object serve(Entry entry) {

@@ -47,7 +47,7 @@ final class Permit {
             routes[i] = router.lookup(space, keys.get(i));
             Window window = routes[i].windowOf(operation);
             if (window != null) {
-                tickets.computeIfAbsent(window, any -> new Gate.Ticket(0, timeout, deadline, this::admit)).keys++;
+                tickets.computeIfAbsent(window, _ -> new Gate.Ticket(0, timeout, deadline, this::admit)).keys++;
             }
         }
     }

@@ -36,7 +36,7 @@ final class RouteTable<R> {
             List<R> byNode = set.list("nodes", String.class).stream().map(owner -> routeTo.apply(name, owner, false)).toList();
             List<Long> owners = set.list("owners", Long.class);
             List<R> sections = owners.stream().map(i -> i < 0 ? anyNode : byNode.get(i.intValue())).toList();
-            R first = sections.isEmpty() ? anyNode : sections.get(0);
+            R first = sections.isEmpty() ? anyNode : sections.getFirst();
             exact.put(name, List.of(routeTo.apply(name, "", true)));
             ordinary.put(name, owners.stream().distinct().count() > 1 ? sections : List.of(first));
         }
@@ -46,7 +46,7 @@ final class RouteTable<R> {
                 List<R> routes = (space.flag("exact") ? exact : ordinary).getOrDefault(range.text("set"), List.of());
                 ranges.put(Long.parseUnsignedLong(range.text("from")), routes);
             }
-            R uniform = ranges.get(0L).size() == 1 && ranges.size() == 1 ? ranges.get(0L).get(0) : null;
+            R uniform = ranges.get(0L).size() == 1 && ranges.size() == 1 ? ranges.get(0L).getFirst() : null;
             spaces.put(space.text("name"), new SpaceRoutes<>(space, ranges, uniform));
         }
     }
@@ -78,7 +78,7 @@ final class RouteTable<R> {
         long uid;
         try {
             uid = Long.parseUnsignedLong(key);
-        } catch (NumberFormatException e) {
+        } catch (NumberFormatException _) {
             return null;
         }
         if (uid >>> 32 == 0 || space.flag("unhashed")) {

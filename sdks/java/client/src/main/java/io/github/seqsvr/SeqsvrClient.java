@@ -54,7 +54,7 @@ public class SeqsvrClient implements AutoCloseable {
 
     /** Generates one globally unique ID. */
     public String newId(IdKind kind) {
-        return newIds(kind, IdOptions.count(1)).get(0);
+        return newIds(kind, IdOptions.count(1)).getFirst();
     }
 
     /** Generates globally unique IDs. */
@@ -82,8 +82,8 @@ public class SeqsvrClient implements AutoCloseable {
     public void ping(Duration timeout) {
         int millis = Check.millis("timeout", timeout);
         // Every user may parse an ID.
-        new Call<>(this, Operation.PARSE_ID, "", List.of(""), millis, i -> new Entry.Arguments("segment/1", Map.of())).await();
-        new Call<>(this, Operation.READY, "", List.of(""), millis, i -> new Entry.Arguments("", Map.of())).await();
+        new Call<>(this, Operation.PARSE_ID, "", List.of(""), millis, _ -> new Entry.Arguments("segment/1", Map.of())).await();
+        new Call<>(this, Operation.READY, "", List.of(""), millis, _ -> new Entry.Arguments("", Map.of())).await();
     }
 
     /** Closes the connections. Unfinished calls fail with the kind closed, and watches end. */
@@ -106,11 +106,11 @@ public class SeqsvrClient implements AutoCloseable {
 
     private Call<List<String>> newIdsCall(IdKind kind, IdOptions options) {
         return new Call<>(this, Operation.NEW_IDS, "", List.of(""), timeoutMillis,
-                i -> new Entry.Arguments(kind.text(), options.fields));
+                _ -> new Entry.Arguments(kind.text(), options.fields));
     }
 
     private Call<ParsedId> parseIdCall(IdKind kind, String id) {
-        return new Call<>(this, Operation.PARSE_ID, "", List.of(""), timeoutMillis, i -> {
+        return new Call<>(this, Operation.PARSE_ID, "", List.of(""), timeoutMillis, _ -> {
             String segment = URLEncoder.encode(Check.text("the ID", id), StandardCharsets.UTF_8);
             return new Entry.Arguments(kind.text() + "/" + segment.replace("+", "%20").replace(".", "%2E"), Map.of());
         });

@@ -124,7 +124,7 @@ final class StreamFeed implements Backend.Feed {
         List<EventStream> opened = openAll(keys);
         latest = keys.size() < FEW_KEYS && !isFirst ? opened : List.of();
         if (isFirst) {
-            first = opened.get(0);
+            first = opened.getFirst();
         }
     }
 
@@ -202,7 +202,7 @@ final class StreamFeed implements Backend.Feed {
                 parts.add(new ArrayList<>());
                 bytes = 0;
             }
-            parts.get(parts.size() - 1).add(key);
+            parts.getLast().add(key);
             bytes += Json.write(key).getBytes(StandardCharsets.UTF_8).length + 1;
         }
         return parts;

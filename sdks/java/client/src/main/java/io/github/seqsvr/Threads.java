@@ -50,11 +50,7 @@ final class Threads {
     }
 
     private static ThreadFactory named(String name) {
-        return task -> {
-            Thread thread = new Thread(null, task, name, 0, false);
-            thread.setDaemon(true);
-            return thread;
-        };
+        return Thread.ofPlatform().name(name).daemon().inheritInheritableThreadLocals(false).factory();
     }
 
     /**

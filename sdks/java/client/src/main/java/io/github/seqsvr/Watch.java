@@ -9,8 +9,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.SequencedMap;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.stream.Stream;
@@ -27,9 +27,7 @@ public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
     private final Backend.Feed feed;
     /** The highest number seen for each watched key, or -1. */
     private final Map<String, Long> latest = new LinkedHashMap<>();
-    private final Map<String, Result<Long>> unread = new LinkedHashMap<>();
-    /** Readers wait on this latch, because waiting on the monitor would pin a virtual thread's carrier before Java 24. */
-    private CountDownLatch change = new CountDownLatch(1);
+    private final SequencedMap<String, Result<Long>> unread = new LinkedHashMap<>();
     private long restored;
     private boolean closed;
     private SeqsvrException failure;
@@ -95,7 +93,7 @@ public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
      */
     public CompletableFuture<Void> listen(Consumer<Result<Long>> listener) {
         CompletableFuture<Void> ended = CompletableFuture.runAsync(() -> forEach(listener), Threads.POOL);
-        ended.whenComplete((value, error) -> close());
+        ended.whenComplete((_, _) -> close());
         return ended;
     }
 
@@ -106,7 +104,7 @@ public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
             closed = true;
             latest.clear();
             unread.clear();
-            change.countDown();
+            notifyAll();
         }
         client.watches.remove(this);
         feed.close();
@@ -125,7 +123,7 @@ public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
     synchronized void value(String key, long current, long restoredBefore) {
         if (restoredBefore > restored) { // A restore can lower counters, so the next values count even if they are lower.
             restored = restoredBefore;
-            latest.replaceAll((watched, value) -> -1L);
+            latest.replaceAll((_, _) -> -1L);
         }
         if (current > latest.getOrDefault(key, current)) {
             latest.put(key, current);
@@ -152,39 +150,32 @@ public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
 
     private void push(Result<Long> update) {
         unread.put(update.key(), update);
-        change.countDown();
+        notifyAll();
     }
 
     private Result<Long> takeOrCancel() {
         try {
             return take(Long.MAX_VALUE);
-        } catch (InterruptedException e) {
+        } catch (InterruptedException _) {
             Thread.currentThread().interrupt();
             throw new UnavailableException("cancelled", "the thread was interrupted");
         }
     }
 
-    private Result<Long> take(long nanos) throws InterruptedException {
+    private synchronized Result<Long> take(long nanos) throws InterruptedException {
         long start = System.nanoTime();
         while (true) {
-            CountDownLatch awaited;
-            long left = nanos - (System.nanoTime() - start);
-            synchronized (this) {
-                if (failure != null) {
-                    throw failure;
-                }
-                if (!unread.isEmpty()) {
-                    return unread.remove(unread.keySet().iterator().next());
-                }
-                if (closed || nanos <= 0 || left <= 0) {
-                    return null;
-                }
-                if (change.getCount() == 0) {
-                    change = new CountDownLatch(1);
-                }
-                awaited = change;
+            if (failure != null) {
+                throw failure;
             }
-            awaited.await(left, TimeUnit.NANOSECONDS);
+            if (!unread.isEmpty()) {
+                return unread.pollFirstEntry().getValue();
+            }
+            long left = nanos - (System.nanoTime() - start);
+            if (closed || nanos <= 0 || left <= 0) {
+                return null;
+            }
+            TimeUnit.NANOSECONDS.timedWait(this, left);
         }
     }
 }

@@ -113,7 +113,7 @@ final class Window {
             if (gate.waiting.isEmpty()) {
                 continue;
             }
-            Gate.Ticket ticket = gate.waiting.iterator().next();
+            Gate.Ticket ticket = gate.waiting.getFirst();
             if (isCongested(now) && gate.refuses(now, ticket, 1.5 * latency.mean)) {
                 missed(now);
             } else if (gate.inFlight < limit.keys) {
@@ -177,7 +177,7 @@ final class Window {
         while (ticket == null && !(small.waiting.isEmpty() && large.waiting.isEmpty())) {
             try {
                 TimeUnit.MILLISECONDS.timedWait(this, review(Threads.now()));
-            } catch (InterruptedException e) {
+            } catch (InterruptedException _) {
                 // The thread must go on to serve the queue.
             }
             ticket = next(Threads.now());

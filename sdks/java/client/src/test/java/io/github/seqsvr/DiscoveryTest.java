@@ -44,7 +44,7 @@ class DiscoveryTest {
         volatile List<String> addresses = List.of("127.0.0.1:" + node.port);
         volatile boolean congested;
         /** Runs for each check of the cluster ID, and returns false if the reply is to lack the ID. */
-        volatile Predicate<MockNode.Request> showsId = check -> true;
+        volatile Predicate<MockNode.Request> showsId = _ -> true;
 
         MockCluster(String id, long current) throws IOException {
             this.id = id;
@@ -105,8 +105,8 @@ class DiscoveryTest {
     @AfterEach
     void closeAll() throws Exception {
         logger.setFilter(null);
-        for (int i = resources.size() - 1; i >= 0; i--) {
-            resources.get(i).close();
+        for (AutoCloseable resource : resources.reversed()) {
+            resource.close();
         }
     }
 
@@ -240,7 +240,7 @@ class DiscoveryTest {
 
     @Test
     void aClientThatHasLearnedNoClusterIdAsksNoSeed() throws Exception {
-        MockNode nameless = closing(new MockNode(request -> false));
+        MockNode nameless = closing(new MockNode(_ -> false));
         callFor(open(options().urls(nameless.url)), 4 * CHECK_EVERY);
         assertTrue(nameless.requests.stream().allMatch(request -> request.exchange().getRequestMethod().equals("POST")));
     }

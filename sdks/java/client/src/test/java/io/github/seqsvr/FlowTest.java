@@ -54,9 +54,9 @@ class FlowTest {
                 long now = step.number("at");
                 long granted = 0;
                 switch (step.text("event")) {
-                    case "spend" -> granted = LongStream.range(0, 100).filter(i -> budget.spend(now)).count();
-                    case "spend_spare" -> granted = LongStream.range(0, 100).filter(i -> budget.spendSpare(now)).count();
-                    case "earn" -> LongStream.range(0, step.number("times")).forEach(i -> budget.earn());
+                    case "spend" -> granted = LongStream.range(0, 100).filter(_ -> budget.spend(now)).count();
+                    case "spend_spare" -> granted = LongStream.range(0, 100).filter(_ -> budget.spendSpare(now)).count();
+                    case "earn" -> LongStream.range(0, step.number("times")).forEach(_ -> budget.earn());
                     case "freeze" -> budget.freeze(now);
                     case "thaw" -> budget.thaw();
                     default -> fail("unknown event");

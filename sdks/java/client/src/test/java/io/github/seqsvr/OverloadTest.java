@@ -40,7 +40,7 @@ class OverloadTest {
 
     /** {@code fails} takes a key and the request's number. */
     private static MockNode failing(Map<String, Object> problem, BiPredicate<String, Integer> fails) throws IOException {
-        return failing(n -> problem, fails);
+        return failing(_ -> problem, fails);
     }
 
     private static MockNode failing(IntFunction<Map<String, Object>> problem, BiPredicate<String, Integer> fails)
@@ -62,7 +62,7 @@ class OverloadTest {
                  "spaces": [{"name": "uid", "kind": "uid", "exact": false,
                              "ranges": [{"from": "0", "set": "s1"}, {"from": "1000", "set": "s2"}]}]}""");
         AtomicInteger attempts = new AtomicInteger();
-        try (MockNode node = failing(DOWN, (key, n) -> key.equals("1") && attempts.incrementAndGet() <= reports);
+        try (MockNode node = failing(DOWN, (key, _) -> key.equals("1") && attempts.incrementAndGet() <= reports);
                 SeqsvrClient client = node.options().build()) {
             Cluster cluster = new Cluster(node.options());
             client.backend.router().install(table.list("spaces", Json.class), table.list("sets", Json.class),
@@ -92,7 +92,7 @@ class OverloadTest {
 
     @Test
     void aDownSetFailsItsKeysBesideHealthyOnesAndTheClientKeepsItsNode() throws IOException {
-        try (MockNode node = failing(DOWN, (key, n) -> key.equals("lost"))) {
+        try (MockNode node = failing(DOWN, (key, _) -> key.equals("lost"))) {
             Space conv = withTwoUrls(node);
             List<Result<Allocation>> results = conv.allocMany(List.of("lost", "a"));
             assertEquals("Set s2 is down", results.get(0).error().getMessage());
@@ -114,7 +114,7 @@ class OverloadTest {
 
     @Test
     void anOverloadedNodeKeepsTheClientAndGetsACallsKeysAgainTogether() throws IOException {
-        try (MockNode node = failing(OVERLOADED, (key, n) -> n == 1)) {
+        try (MockNode node = failing(OVERLOADED, (_, n) -> n == 1)) {
             assertTrue(withTwoUrls(node).allocMany(List.of("a", "b")).stream().allMatch(Result::isOk));
             assertTwoRequestsToOneUrl(node);
         }
@@ -147,7 +147,7 @@ class OverloadTest {
 
     @Test
     void aSentCallThatTimesOutKeepsAReportAlive() throws IOException {
-        try (MockNode node = new MockNode(request -> true); SeqsvrClient client = node.options().build()) {
+        try (MockNode node = new MockNode(_ -> true); SeqsvrClient client = node.options().build()) {
             long began = Threads.now();
             windowOf(client).refused(began - 1000, 0);
             Space conv = client.space("conv").withTimeout(Duration.ofMillis(50));
@@ -161,10 +161,10 @@ class OverloadTest {
 
     @Test
     void aQueuedKeyThatIsTooLateForACongestedSetIsNotSent() throws IOException, InterruptedException {
-        try (MockNode node = new MockNode(request -> false); SeqsvrClient client = node.options().build()) {
+        try (MockNode node = new MockNode(_ -> false); SeqsvrClient client = node.options().build()) {
             windowOf(client).answered(FUTURE, new Limit.Answer(FUTURE - 60_000, 1, true, false));
             Call<Allocation> call =
-                    new Call<>(client, Operation.ALLOC, "conv", List.of("a"), 200, i -> new Entry.Arguments("a", Map.of()));
+                    new Call<>(client, Operation.ALLOC, "conv", List.of("a"), 200, _ -> new Entry.Arguments("a", Map.of()));
             Thread.sleep(101); // The deadline counts from the construction, and the timer only from the start.
             assertEquals("busy", call.awaitAll().get(0).error().kind());
             assertEquals(List.of(), node.requests);
@@ -182,7 +182,7 @@ class OverloadTest {
 
     @Test
     void aFinishedKeyFreesItsRoom() throws IOException, InterruptedException {
-        try (MockNode node = failing(DOWN, (key, n) -> key.equals("lost")); SeqsvrClient client = node.options().build()) {
+        try (MockNode node = failing(DOWN, (key, _) -> key.equals("lost")); SeqsvrClient client = node.options().build()) {
             windowOf(client).answered(FUTURE, new Limit.Answer(FUTURE - 60_000, 1, false, false)); // Room is held for minutes.
             List<String> keys = new ArrayList<>(Collections.nCopies(1024, "a"));
             keys.add("lost");
@@ -197,7 +197,7 @@ class OverloadTest {
     void anOverloadedNodeGetsMoreTimeForACommitAfterTheSecondTimeout() throws IOException {
         Map<String, Object> unconfirmed = Map.of(
                 "status", 504, "kind", "unknown_result", "detail", "late", "may_have_allocated", true, "overloaded", true);
-        try (MockNode node = failing(n -> n == 1 ? OVERLOADED : unconfirmed, (key, n) -> n <= 3)) {
+        try (MockNode node = failing(n -> n == 1 ? OVERLOADED : unconfirmed, (_, n) -> n <= 3)) {
             node.space(node.options().attemptTimeout(Duration.ofSeconds(7))).allocMany(List.of("a", "b"));
             List<Long> told = node.requests.stream().map(request -> request.body().number("timeout_ms")).toList();
             assertEquals(List.of(4000L, 4000L, 4000L, 5000L), told);
@@ -211,7 +211,7 @@ class OverloadTest {
     }
 
     private static void assertToldSecondTimeout(Integer... timeouts) throws IOException {
-        try (MockNode node = new MockNode(request -> false); SeqsvrClient client = node.options().build()) {
+        try (MockNode node = new MockNode(_ -> false); SeqsvrClient client = node.options().build()) {
             windowOf(client).refused(FUTURE, 0);
             for (int i = 0; i < 100; i++) { // The usual delay becomes 2.1 s.
                 windowOf(client).latency.record(1400);
@@ -229,7 +229,7 @@ class OverloadTest {
 
     @Test
     void callsThatWaitForRoomKeepTheirOrderOrEndUnsentWithOneError() throws IOException {
-        try (MockNode node = new MockNode(request -> false); SeqsvrClient client = node.options().build()) {
+        try (MockNode node = new MockNode(_ -> false); SeqsvrClient client = node.options().build()) {
             Gate.Ticket ticket = fill(windowOf(client), 8);
             AsyncSpace conv = client.space("conv").async();
             List<Result<Allocation>> unsent =

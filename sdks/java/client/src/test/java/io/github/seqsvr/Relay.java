@@ -53,7 +53,7 @@ final class Relay implements AutoCloseable {
                 Threads.POOL.execute(() -> copy(client, client, server));
                 Threads.POOL.execute(() -> copy(client, server, client));
             }
-        } catch (IOException e) {
+        } catch (IOException _) {
             // The test has ended.
         }
     }
@@ -69,7 +69,7 @@ final class Relay implements AutoCloseable {
                     to.getOutputStream().write(buffer, 0, n);
                 }
             }
-        } catch (IOException e) {
+        } catch (IOException _) {
             // The other direction has closed the sockets.
         }
         open.remove(client);

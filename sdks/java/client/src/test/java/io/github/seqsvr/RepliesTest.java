@@ -45,7 +45,7 @@ class RepliesTest {
             try (ServerSocket server = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"))) {
                 CompletableFuture.runAsync(() -> flood(server, start, restOfStart.get(start)), Threads.POOL);
                 Cluster cluster = new Cluster(SeqsvrClient.builder().urls("http://127.0.0.1:" + server.getLocalPort()));
-                var request = new Cluster.Request("GET", "/", () -> "", 30_000, () -> false, null, used -> { });
+                var request = new Cluster.Request("GET", "/", () -> "", 30_000, () -> false, null, _ -> { });
                 Failure failure = assertThrows(Failure.class, () -> cluster.send(cluster.current(), request));
                 assertTrue(failure.getMessage().contains("the reply is too long"), failure.getMessage());
             }
@@ -60,7 +60,7 @@ class RepliesTest {
             for (int i = 0; i < 1024; i++) {
                 out.write(piece);
             }
-        } catch (IOException e) {
+        } catch (IOException _) {
             // The client has given up.
         }
     }
@@ -82,7 +82,7 @@ class RepliesTest {
 
     @Test
     void aRequestNamesTheClientAndDeclinesCompression() throws Exception {
-        try (MockNode node = new MockNode(request -> false)) {
+        try (MockNode node = new MockNode(_ -> false)) {
             node.space().alloc("a");
             assertEquals("seqsvr-java", node.requests.get(0).header("User-Agent"));
             assertEquals("identity", node.requests.get(0).header("Accept-Encoding"));

@@ -26,7 +26,7 @@ class RoutesTest {
 
     @Test
     void lookupsMatchTheSharedVectors() {
-        RouteTable<String> routes = new RouteTable<>(spaces, sets, (set, owner, exact) -> set + " " + owner);
+        RouteTable<String> routes = new RouteTable<>(spaces, sets, (set, owner, _) -> set + " " + owner);
         for (Json want : vectors.list("keys", Json.class)) {
             String key = want.text("key");
             Json space = spaces.stream().filter(s -> s.text("name").equals(want.text("space"))).findAny().orElseThrow();
@@ -65,7 +65,7 @@ class RoutesTest {
 
     private Permit call(SeqsvrClient client, String name, String... keys) {
         Permit permit =
-                new Permit(client, Operation.ALLOC, "uid", List.of(keys), 60_000, admitted -> started.add(name));
+                new Permit(client, Operation.ALLOC, "uid", List.of(keys), 60_000, _ -> started.add(name));
         permit.enter();
         return permit;
     }

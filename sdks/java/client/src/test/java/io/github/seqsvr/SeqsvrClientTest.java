@@ -37,7 +37,7 @@ class SeqsvrClientTest {
 
     @Test
     void aBadKeyFailsAlone() throws Exception {
-        try (MockNode node = new MockNode(request -> false)) {
+        try (MockNode node = new MockNode(_ -> false)) {
             Space conv = node.space(node.options().urls(node.url + "/tools/seq//"));
             String odd = "\"\\\n\u00e9\ud83d\ude00";
             List<Result<Allocation>> results = conv.allocMany(Arrays.asList("a", "bad", "", null, "\ud800", "a", odd), 3, null);
@@ -54,7 +54,7 @@ class SeqsvrClientTest {
     @Test
     void waitingCallsShareARequest() throws Exception {
         CompletableFuture<Boolean> gate = new CompletableFuture<>();
-        try (MockNode node = new MockNode(request -> gate.join())) {
+        try (MockNode node = new MockNode(_ -> gate.join())) {
             AsyncSpace conv = node.space().async();
             var calls = IntStream.range(0, 100).mapToObj(i -> conv.alloc("k" + i, i + 1, null)).toList();
             gate.complete(false);
@@ -65,7 +65,7 @@ class SeqsvrClientTest {
 
     @Test
     void aLargeCallIsSplitBelowTheBodyLimit() throws Exception {
-        try (MockNode node = new MockNode(request -> false)) {
+        try (MockNode node = new MockNode(_ -> false)) {
             List<String> keys = IntStream.range(0, 1000).mapToObj(i -> "\1".repeat(120) + i).toList();
             assertEquals(keys, node.space().allocMany(keys).stream().map(result -> result.get().key()).toList());
             assertTrue(node.requests.stream().allMatch(request -> request.text().length() < 256 * 1024));
@@ -76,7 +76,7 @@ class SeqsvrClientTest {
     void aKeyKeepsItsOrderAcrossBusyReplies() throws Exception {
         try (MockNode node = new MockNode(request -> request.n() % 3 != 0 && request.refuse(429, "busy"))) {
             AsyncSpace conv = node.space().async();
-            var calls = IntStream.range(0, 2000).mapToObj(i -> conv.alloc("a")).toList();
+            var calls = IntStream.range(0, 2000).mapToObj(_ -> conv.alloc("a")).toList();
             assertEquals(LongStream.rangeClosed(1, 2000).boxed().toList(), calls.stream().map(c -> c.join().first()).toList());
         }
     }
@@ -84,7 +84,7 @@ class SeqsvrClientTest {
     @Test
     void aTimeoutOrACancellationEndsOnlyItsOwnCall() throws Exception {
         CompletableFuture<Boolean> gate = new CompletableFuture<>();
-        try (MockNode node = new MockNode(request -> gate.join())) {
+        try (MockNode node = new MockNode(_ -> gate.join())) {
             Space conv = node.space();
             CompletableFuture<Allocation> sent = conv.async().alloc("a");
             MockNode.until(() -> node.requests.size() == 1);
@@ -106,9 +106,9 @@ class SeqsvrClientTest {
     @Test
     void callbacksThatBlockDoNotHoldUpOtherCalls() throws Exception {
         CompletableFuture<Boolean> gate = new CompletableFuture<>();
-        try (MockNode node = new MockNode(request -> gate.join())) {
+        try (MockNode node = new MockNode(_ -> gate.join())) {
             AsyncSpace conv = node.space().async();
-            var calls = IntStream.range(0, 400).mapToObj(i -> conv.alloc("a").thenApply(a -> conv.alloc("b").join())).toList();
+            var calls = IntStream.range(0, 400).mapToObj(_ -> conv.alloc("a").thenApply(_ -> conv.alloc("b").join())).toList();
             gate.complete(false);
             assertEquals(400, calls.stream().map(call -> call.join().first()).distinct().count());
         }
@@ -116,7 +116,7 @@ class SeqsvrClientTest {
 
     @Test
     void callsLeaveSilentAndBrokenNodesWithTheSameRequestId() throws Exception {
-        try (MockNode silent = new MockNode(request -> true);
+        try (MockNode silent = new MockNode(_ -> true);
                 MockNode broken = new MockNode(request -> request.reply(200, "{\"results\":[{}]}"));
                 MockNode good = new MockNode(request -> request.n() == 1 && request.refuse(502, "unavailable"))) {
             Space conv = good.space(good.options().urls(silent.url, broken.url, good.url).attemptTimeout(Duration.ofMillis(200)));
@@ -152,7 +152,7 @@ class SeqsvrClientTest {
 
     @Test
     void aClientWithAClusterIdTakesNoNumberFromANodeThatDoesNotConfirmIt() throws Exception {
-        try (MockNode node = new MockNode(request -> false)) {
+        try (MockNode node = new MockNode(_ -> false)) {
             assertEquals(1, node.space().alloc("a").first());
             assertEquals("unsupported", errorOf(node.space(node.options().clusterId("x")).async().alloc("a")).kind());
         }
@@ -201,7 +201,7 @@ class SeqsvrClientTest {
         try (MockNode node = new MockNode(request -> request.n() == 1 && request.refuse(429, "busy"))) {
             Space conv = node.space(node.options().onCall(event -> {
                 events.add(List.of(Thread.currentThread(), event.operation(), event.keys(), event.attempts()));
-                event.error().ifPresent(error -> {
+                event.error().ifPresent(_ -> {
                     throw new IllegalStateException("expected by the test");
                 });
             }));
@@ -214,7 +214,7 @@ class SeqsvrClientTest {
 
     @Test
     void closeFailsTheCallsInFlightAndLaterOnes() throws Exception {
-        try (MockNode node = new MockNode(request -> true)) {
+        try (MockNode node = new MockNode(_ -> true)) {
             SeqsvrClient client = node.options().build();
             CompletableFuture<Allocation> call = client.space("conv").async().alloc("a");
             MockNode.until(() -> node.requests.size() == 1);
@@ -249,7 +249,7 @@ class SeqsvrClientTest {
     @Test
     void urlsMayBeSeparatedByCommas() throws Exception {
         try (MockNode down = new MockNode(request -> request.refuse(503, "unavailable"));
-                MockNode up = new MockNode(request -> false)) {
+                MockNode up = new MockNode(_ -> false)) {
             assertEquals(1, up.space(up.options().urls(down.url + ", " + up.url)).alloc("a").first());
         }
     }
@@ -265,12 +265,12 @@ class SeqsvrClientTest {
 
     @Test
     void aMissingHttpReplySuggestsThePort() throws Exception {
-        MockNode.Interceptor hangUp = request -> {
+        MockNode.Interceptor hangUp = _ -> {
             throw new IOException("closes the connection");
         };
         try (MockNode node = new MockNode(hangUp)) {
             Cluster cluster = new Cluster(node.options());
-            Cluster.Request request = new Cluster.Request("GET", "/", () -> "", 30_000, () -> false, null, connection -> {});
+            Cluster.Request request = new Cluster.Request("GET", "/", () -> "", 30_000, () -> false, null, _ -> {});
             Failure failure = assertThrows(Failure.class, () -> cluster.send(cluster.current(), request));
             cluster.close();
             assertTrue(failure.getMessage().contains("HTTP port"));

@@ -1,7 +1,6 @@
 package io.github.seqsvr;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -14,10 +13,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.locks.LockSupport;
 import java.util.logging.Logger;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.function.Executable;
@@ -77,9 +76,9 @@ class WatchTest {
             watch.remove(List.of("a"));
             watch.add(List.of("b"));
             assertEquals(new Result<>("b", 0L, null), updates.next());
-            assertEquals(List.of("b"), node.requests.get(node.requests.size() - 1).keys());
+            assertEquals(List.of("b"), node.requests.getLast().keys());
             assertTrue(watch.poll(Duration.ofMillis(1)).isEmpty());
-            CompletableFuture<Void> ended = watch.listen(update -> {});
+            CompletableFuture<Void> ended = watch.listen(_ -> {});
             watch.close();
             assertNull(ended.join());
         }
@@ -110,17 +109,17 @@ class WatchTest {
         }
     }
 
-    /** On Java 21, a virtual thread that waits on a monitor holds its carrier, and one that is parked does not. */
+    /** The scheduler has at most 256 carriers, so readers that held theirs could not all start. */
     @Test
-    void aReaderIsParkedWithoutAMonitor() throws Exception {
+    void waitingVirtualThreadsHoldNoCarrier() throws Exception {
         Watch watch = new FakeSeqsvrClient().space("conv").watch(List.of());
-        Thread reader = new Thread(() -> watch.forEach(update -> {}));
-        reader.start();
-        MockNode.until(() -> reader.getState() == Thread.State.TIMED_WAITING);
-        assertNotNull(LockSupport.getBlocker(reader));
+        List<Thread> readers = Stream.generate(() -> Thread.startVirtualThread(() -> watch.forEach(_ -> {}))).limit(300).toList();
+        MockNode.until(() -> readers.stream().allMatch(reader -> reader.getState() == Thread.State.TIMED_WAITING));
         assertEquals(List.of(), watch.keys()); // this needs the monitor
         watch.close();
-        reader.join();
+        for (Thread reader : readers) {
+            reader.join();
+        }
     }
 
     @Test

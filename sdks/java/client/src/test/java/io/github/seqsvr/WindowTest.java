@@ -20,7 +20,7 @@ class WindowTest {
 
     private record Counts(int served, int refused, int late) {}
 
-    private final Window window = new Window(thread -> true);
+    private final Window window = new Window(_ -> true);
 
     /** Offers calls of 100 keys for 20 s to a cluster that serves 50 of them a second. A stall begins after 5 s. */
     private Counts simulate(IntUnaryOperator arrivals, int timeout, int commit, int stall) {

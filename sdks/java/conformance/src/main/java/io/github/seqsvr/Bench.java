@@ -51,7 +51,7 @@ final class Bench {
     }
 
     private void loop(Function<String, CompletableFuture<?>> call, String key, CompletableFuture<Void> ended) {
-        call.apply(key).whenComplete((value, error) -> {
+        call.apply(key).whenComplete((_, error) -> {
             if (error != null) {
                 ended.completeExceptionally(error);
             } else if (running) {

@@ -103,7 +103,7 @@ final class Driver {
         AtomicInteger calls = new AtomicInteger();
         hookCalls.put(c.text("client"), calls);
         if (c.has("fake")) {
-            return new FakeSeqsvrClient(event -> calls.incrementAndGet());
+            return new FakeSeqsvrClient(_ -> calls.incrementAndGet());
         }
         SeqsvrClient.Builder builder = SeqsvrClient.builder()
                 .token(text(c, "token"))
@@ -117,7 +117,7 @@ final class Driver {
             builder.discovery(c.flag("discovery"));
         }
         if (!c.has("no_hook")) {
-            builder.onCall(event -> calls.incrementAndGet());
+            builder.onCall(_ -> calls.incrementAndGet());
         }
         if (c.has("timeout_ms")) {
             builder.timeout(Duration.ofMillis(c.number("timeout_ms")));

@@ -14,6 +14,7 @@ import redis.clients.jedis.Response;
 final class RedisBench {
     private RedisBench() {}
 
+    @SuppressWarnings("deprecation") // Jedis's SslOptions replace the socket factory, but cannot read a PEM file.
     static Map<String, Object> run(Json command) {
         DefaultJedisClientConfig.Builder config = DefaultJedisClientConfig.builder().timeoutMillis(10_000);
         if (command.has("ca")) {

@@ -86,7 +86,7 @@ class SeqsvrAutoConfigurationTest {
     void propertiesAndCustomizersReachTheClient() {
         Map<String, Object> properties =
                 Map.of("seqsvr.urls", "ftp://a", "seqsvr.token", "s3cret", "management.health.defaults.enabled", "false");
-        BeanCreationException error = assertThrows(BeanCreationException.class, () -> start(properties, beans -> {}));
+        BeanCreationException error = assertThrows(BeanCreationException.class, () -> start(properties, _ -> {}));
         assertTrue(error.getMessage().contains("URL 1 is invalid"));
 
         SeqsvrClientCustomizer customizer = builder -> builder.urls("http://127.0.0.1:7180");
