@@ -120,7 +120,7 @@ func (app application) run(t *testing.T, tools string, env []string) {
 	cmd := exec.CommandContext(ctx, "sh", "-c", "exec "+app.command)
 	cmd.Dir, cmd.SysProcAttr, cmd.WaitDelay = project, cluster.ChildAttr(), time.Second
 	cmd.Env = slices.Concat(env, []string{
-		fmt.Sprintf("PATH=%s/nodejs/bin:%[1]s/venv/bin:%s", tools, os.Getenv("PATH")),
+		fmt.Sprintf("PATH=%s/venv/bin:%s", tools, os.Getenv("PATH")),
 		"HOME=" + home, "TMPDIR=" + home, "PYTHONPATH=" + sdks + "/python/src", "PYTHONDONTWRITEBYTECODE=1",
 		fmt.Sprintf("CLASSPATH=%s/java/client/target/classes:%[1]s/java/conformance/target/classes", sdks),
 	})
