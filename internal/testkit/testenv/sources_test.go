@@ -27,7 +27,7 @@ func TestServerStarts(t *testing.T) {
 `
 
 const nestedModule = `module github.com/seqsvr/seqsvr/nested
-go 1.26.0
+go 1.27.0
 require github.com/seqsvr/seqsvr v0.0.0
 replace github.com/seqsvr/seqsvr => ../
 `
@@ -37,7 +37,7 @@ replace github.com/seqsvr/seqsvr => ../
 func smallRepository(t *testing.T) string {
 	root := t.TempDir()
 	Must(t, os.CopyFS(root, fstest.MapFS{
-		"go.mod":                  {Data: []byte("module github.com/seqsvr/seqsvr\ngo 1.26.0\n")},
+		"go.mod":                  {Data: []byte("module github.com/seqsvr/seqsvr\ngo 1.27.0\n")},
 		"cmd/seqsvr/main.go":      {Data: []byte("package main\nfunc main() {}\n")},
 		"process/process_test.go": {Data: []byte(processTest)},
 		"nested/process_test.go":  {Data: []byte(processTest)},
