@@ -231,8 +231,6 @@ linters:
       forbid:
         - pattern: ^time\.Sleep$
           msg: wait on a context, a channel or a timer, so that it can be cancelled and simulated
-        - pattern: ^synctest\.Test$
-          msg: use testenv.Bubble, which keeps the race detector from crashing
     staticcheck:
       checks: [all, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -QF1001, -QF1008]
     nolintlint:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
@@ -14,7 +15,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -46,7 +46,7 @@ type node struct {
 
 func inRig(t *testing.T, cfg storetest.Config, f func(r *rig)) {
 	t.Helper()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := &rig{t: t, store: storetest.New(cfg), peers: &storetest.Peers{}, nodes: map[string]*node{}}
 		defer r.store.Close()
 		defer func() {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -26,7 +25,7 @@ func groupOf(members int, first uint64) []client.Request {
 // offerThriceTheCapacity makes 600 calls of 20 keys a second for 5 s, to a node that serves 200. It counts
 // the calls that were served, and those that failed other than whole and as busy.
 func offerThriceTheCapacity(t *testing.T, reportsCongestion bool) (served, wasted, numbered uint64) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		// Two batches of 100 keys in 50 ms make 200 calls a second.
 		f := newFake("a:1")
 		f.nodes["a:1"].latency, f.nodes["a:1"].congested = 50*time.Millisecond, reportsCongestion
@@ -63,7 +62,7 @@ func TestTimeoutsBesideFullBatchesAreEvidenceOfCongestion(t *testing.T) {
 }
 
 func TestOverloadedNodeGetsFewRetries(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		n := f.nodes["a:1"]
 		n.refuse = func([]string) error { return status.ErrOverloaded }
@@ -75,7 +74,7 @@ func TestOverloadedNodeGetsFewRetries(t *testing.T) {
 }
 
 func TestTimeoutAtAnOverloadedNodeCausesNoRoutePolls(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		n := f.nodes["a:1"]
 		n.refuse = func([]string) error {
@@ -115,7 +114,7 @@ func TestRetriesOfUnknownResultsNeedTheBudget(t *testing.T) {
 		"Gaps/slow":        {gaps, slow, 220, 60},
 		"Gaps/overloaded":  {gaps, status.BecauseOverloaded(slow), 160, 0},
 	} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			f := newFake("a:1")
 			n := f.nodes["a:1"]
 			n.refuse = func([]string) error { return test.refusal }
@@ -136,7 +135,7 @@ func TestRetriesOfUnknownResultsNeedTheBudget(t *testing.T) {
 func TestOneRetryOfAnUnknownResultSkipsARestThatIsTooLong(t *testing.T) {
 	timedOut := status.BecauseOverloaded(&status.Failure{Code: seqpb.Code_CODE_UNKNOWN_RESULT})
 	for refusal, want := range map[error]int{timedOut: 2, status.ErrOverloaded: 1} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			f := newFake("a:1")
 			n := f.nodes["a:1"]
 			n.refuse = func([]string) error { return refusal }
@@ -150,7 +149,7 @@ func TestOneRetryOfAnUnknownResultSkipsARestThatIsTooLong(t *testing.T) {
 }
 
 func TestSlowNodeCausesNoRoutePolls(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		n := f.nodes["a:1"]
 		n.latency = 300 * time.Millisecond
@@ -171,7 +170,7 @@ func TestSlowNodeCausesNoRoutePolls(t *testing.T) {
 
 func TestRoutePollEndsWithTheLateReply(t *testing.T) {
 	for _, refusal := range []error{nil, status.ErrOverloaded} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			f := newFake("a:1", "b:1")
 			owner := f.nodes["a:1"]
 			owner.refuse = func([]string) error { return refusal }
@@ -195,7 +194,7 @@ func TestRoutePollEndsWithTheLateReply(t *testing.T) {
 }
 
 func TestCallsForAHungNodeLeaveTheWindowToOthers(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		defer close(f.block("a:1"))

@@ -7,19 +7,19 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestAllocReturnsConsecutiveNumbers(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := dial(t, newFake("a:1", "b:1"))
 		for want := int64(1); want <= 3; want++ {
 			r, err := c.Alloc(t.Context(), client.UID(42))
@@ -55,7 +55,7 @@ func TestAllocReturnsConsecutiveNumbers(t *testing.T) {
 }
 
 func TestInvalidCallsAreRejectedBeforeSending(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		calls := map[string]func() error{
@@ -100,7 +100,7 @@ func TestInvalidCallsAreRejectedBeforeSending(t *testing.T) {
 }
 
 func TestAllocManySendsOneBatchToEachNode(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		var reqs []client.Request
@@ -141,7 +141,7 @@ func TestAllocManySendsOneBatchToEachNode(t *testing.T) {
 }
 
 func TestLargeAllocManyIsSplitIntoBatches(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithMaxBatch(10))
 		reqs := make([]client.Request, 333)
@@ -166,7 +166,7 @@ func TestLargeAllocManyIsSplitIntoBatches(t *testing.T) {
 }
 
 func TestAllocManyRetriesAndReportsFailuresPerKey(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		attempts := map[string]int{}
 		f.nodes["a:1"].fail = func(key string) seqpb.Code {
@@ -218,7 +218,7 @@ func TestAllocManyRetriesAndReportsFailuresPerKey(t *testing.T) {
 }
 
 func TestOnlyFirstAllocationAfterGapReportsIt(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.NextGap["uid/7"] = &seqpb.Gap{From: 58, To: 10000, Cause: "machine loss"}
 		f.Gaps["conv/x"] = []*seqpb.Gap{{From: 1, To: 2, Cause: "advance"}}
@@ -261,7 +261,7 @@ func TestMalformedAllocRepliesAreRejected(t *testing.T) {
 		"failure index past 2^31": {First: []uint64{5}, Failures: []*seqpb.Failure{{Index: math.MaxUint32, Code: seqpb.Code_CODE_BUSY}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := newFake("a:1")
 				c := dial(t, f, client.WithTransport(fixedReplyTransport{f, rep}))
 				_, err := c.AllocN(t.Context(), client.UID(1), 10)

@@ -40,7 +40,7 @@ func TestBurstWaitsInTheWindow(t *testing.T) {
 		{1, 1000, 1, 20_000, 4000},
 	} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := newFake("a:1")
 				f.nodes["a:1"].latency = 100 * time.Millisecond
 				cl := dial(t, f, client.WithQueue(c.queue), client.WithMaxBatch(c.maxBatch), client.WithBudget(time.Minute))
@@ -66,7 +66,7 @@ func TestBurstWaitsInTheWindow(t *testing.T) {
 }
 
 func TestCallThatTimesOutAtTheWindowsCeilingFailsAsBusy(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = 100 * time.Millisecond
 		c := dial(t, f, client.WithQueue(4000), client.WithMaxBatch(100), client.WithBudget(time.Minute))
@@ -87,7 +87,7 @@ func TestCallThatTimesOutAtTheWindowsCeilingFailsAsBusy(t *testing.T) {
 }
 
 func TestHugeCallLeavesRoomForOtherLargeCalls(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = 10 * time.Millisecond
 		c := dial(t, f, client.WithQueue(4000), client.WithMaxBatch(100))
@@ -102,7 +102,7 @@ func TestHugeCallLeavesRoomForOtherLargeCalls(t *testing.T) {
 }
 
 func TestHugeCallGivesUpItsRoomInACongestedWindow(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency, f.nodes["a:1"].congested = 100*time.Millisecond, true
 		c := dial(t, f, client.WithInFlight(1))
@@ -117,7 +117,7 @@ func TestHugeCallGivesUpItsRoomInACongestedWindow(t *testing.T) {
 }
 
 func TestBurstThatIsQueuedForAHungNodeGivesUpItsRoom(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f, client.WithQueue(10_000), client.WithMaxBatch(20), client.WithInFlight(1))
 		var calls sync.WaitGroup
@@ -134,7 +134,7 @@ func TestBurstThatIsQueuedForAHungNodeGivesUpItsRoom(t *testing.T) {
 }
 
 func TestCallsBeyondTheQueueOfAHungNodeLeaveTheWindowToOthers(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f, client.WithQueue(100))
 		var calls sync.WaitGroup

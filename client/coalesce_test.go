@@ -12,12 +12,11 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestConcurrentCallsShareBatches(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const callers = 500
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = time.Millisecond
@@ -57,7 +56,7 @@ func TestConcurrentCallsShareBatches(t *testing.T) {
 }
 
 func TestSingleCallIsSentWithoutDelay(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = time.Millisecond
 		c := dial(t, f)
@@ -72,7 +71,7 @@ func TestSingleCallIsSentWithoutDelay(t *testing.T) {
 }
 
 func TestBatchesInFlightAreLimited(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		stuck := make(chan struct{})
 		f.nodes["a:1"].latency = 0
@@ -98,7 +97,7 @@ func TestBatchesInFlightAreLimited(t *testing.T) {
 const late = 3 * time.Millisecond
 
 func TestClientSendsNextBatchEarlyIfItIsFullOrServerIsSlow(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithMaxBatch(4))
 		synctest.Wait()
@@ -135,8 +134,7 @@ func TestClientSendsNextBatchEarlyIfItIsFullOrServerIsSlow(t *testing.T) {
 		call(1)
 		call(1)
 		arrived(before+1, "the second is not full")
-		time.Sleep(late)
-		synctest.Wait()
+		synctest.Sleep(late)
 		arrived(before+2, "the first is late")
 		close(stuck)
 		wg.Wait()
@@ -144,7 +142,7 @@ func TestClientSendsNextBatchEarlyIfItIsFullOrServerIsSlow(t *testing.T) {
 }
 
 func TestReadsAllocationsAndKeySpacesAreBatchedSeparately(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = time.Millisecond
 		c := dial(t, f)
@@ -167,7 +165,7 @@ func TestReadsAllocationsAndKeySpacesAreBatchedSeparately(t *testing.T) {
 }
 
 func TestCanceledCallDoesNotAffectOtherCallsInBatch(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1))
 		synctest.Wait()
@@ -226,7 +224,7 @@ func TestCanceledCallDoesNotAffectOtherCallsInBatch(t *testing.T) {
 // The client reuses call objects. A late reply to an abandoned call must not reach a later call,
 // which would then return another key's number.
 func TestLateReplyIsNotDeliveredToLaterCall(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		synctest.Wait()
@@ -258,7 +256,7 @@ func TestLateReplyIsNotDeliveredToLaterCall(t *testing.T) {
 }
 
 func TestTimedOutAllocManyReportsResultsPerKey(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dialOne(t, f, "b:1")
 		synctest.Wait()
@@ -285,7 +283,7 @@ func TestTimedOutAllocManyReportsResultsPerKey(t *testing.T) {
 }
 
 func TestInvalidCallDoesNotFailOtherCallsInBatch(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1))
 		synctest.Wait()
@@ -319,7 +317,7 @@ func TestInvalidCallDoesNotFailOtherCallsInBatch(t *testing.T) {
 }
 
 func TestCallsForInMemoryKeysAreNotDelayedByKeysBeingLoaded(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		var down atomic.Bool
 		down.Store(true)
@@ -347,7 +345,7 @@ func TestCallsForInMemoryKeysAreNotDelayedByKeysBeingLoaded(t *testing.T) {
 }
 
 func TestKeyIsServedOnceLoadedWhileOtherKeysAreStillLoading(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		start := time.Now()
 		f.nodes["a:1"].cold = func(key string) bool { return key != "9" || time.Since(start) < 50*time.Millisecond }
@@ -368,7 +366,7 @@ func TestKeyIsServedOnceLoadedWhileOtherKeysAreStillLoading(t *testing.T) {
 }
 
 func TestClientDoesNotResendRequestWhileServerLoadsKey(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f, start := newFake("a:1"), time.Now()
 		f.nodes["a:1"].cold = func(key string) bool { return key == "2" && time.Since(start) < 20*time.Millisecond }
 		c := dial(t, f)
@@ -385,7 +383,7 @@ func TestClientDoesNotResendRequestWhileServerLoadsKey(t *testing.T) {
 }
 
 func TestSlowKeyDelaysBatchOnlyBrieflyWithoutPartialReplies(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f, start := newFake("a:1"), time.Now()
 		f.nodes["a:1"].wholeBatches = true
 		f.nodes["a:1"].cold = func(key string) bool { return key == "2" && time.Since(start) < 100*time.Millisecond }
@@ -397,7 +395,7 @@ func TestSlowKeyDelaysBatchOnlyBrieflyWithoutPartialReplies(t *testing.T) {
 }
 
 func TestAllocFailsWithBusyWhenQueueIsFull(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1), client.WithQueue(5))
 		synctest.Wait()
@@ -421,7 +419,7 @@ func TestAllocFailsWithBusyWhenQueueIsFull(t *testing.T) {
 }
 
 func TestCanceledCallsFreeTheirQueueSlots(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1), client.WithQueue(3))
 		synctest.Wait()
@@ -455,7 +453,7 @@ func TestCanceledCallsFreeTheirQueueSlots(t *testing.T) {
 }
 
 func TestLargeCallDoesNotDelaySmallCalls(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = time.Millisecond
 		c := dial(t, f, client.WithMaxBatch(10))
@@ -491,7 +489,7 @@ func TestLargeCallDoesNotDelaySmallCalls(t *testing.T) {
 }
 
 func TestCallsAreServedInOrder(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1), client.WithMaxBatch(3))
 		synctest.Wait()
@@ -517,7 +515,7 @@ func TestCallsAreServedInOrder(t *testing.T) {
 }
 
 func TestCloseWaitsForCallsInFlightAndRejectsNewCalls(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1))
 		synctest.Wait()
@@ -561,7 +559,7 @@ func TestCloseWaitsForCallsInFlightAndRejectsNewCalls(t *testing.T) {
 }
 
 func TestCloseDoesNotWaitForAbandonedCalls(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		synctest.Wait()

@@ -5,11 +5,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -44,7 +44,7 @@ func (s slowNode) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told fun
 }
 
 func TestCongestedNodeGetsOneSmallBatchAtATime(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cluster := clienttest.Start(t, 1)
 		node := slowNode{congested: new(atomic.Bool), requests: new(atomic.Int64)}
 		c := cluster.Client(t, client.WrapTransport(node.over), client.WithInFlight(4))

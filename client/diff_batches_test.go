@@ -4,11 +4,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -42,7 +42,7 @@ func (s storeBound) StartCurrent(deadline time.Time, q *seqpb.CurrentRequest, to
 }
 
 func TestDiffsShareRequestsButDoNotWaitLongForSlowOnes(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cluster, requests := clienttest.Start(t, 1), new(atomic.Int64)
 		c := cluster.Client(t, client.WrapTransport(func(inner frames.Transport) frames.Transport {
 			return storeBound{Transport: inner, requests: requests}

@@ -5,16 +5,16 @@ import (
 	"math"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestDiffReportsHowFarReaderIsBehindOrAhead(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		f.change(func() { f.Counters["uid/1"] = 10; f.Counters["conv/x"] = math.MaxInt64 })
@@ -42,7 +42,7 @@ func TestDiffReportsHowFarReaderIsBehindOrAhead(t *testing.T) {
 }
 
 func TestDiffCountsMissingNumbersInGaps(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f, client.WithMaxBatch(2))
 		x := client.Name("conv", "x")
@@ -91,7 +91,7 @@ func TestDiffCountsMissingNumbersInGaps(t *testing.T) {
 }
 
 func TestDiffReportsFailuresPerKey(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		f.change(func() {

@@ -3,16 +3,16 @@ package client_test
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestReplacingExpiredRequestIDsEndsAtTheDeadline(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.Spaces[0].Exact = true
 		f.nodes["a:1"].fail = func(string) seqpb.Code { return seqpb.Code_CODE_REQUEST_ID_EXPIRED }
@@ -41,7 +41,7 @@ func TestExpiredRequestIDIsReplacedOnlyIfNoAttemptCanHaveAllocated(t *testing.T)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := newFake("a:1")
 				f.Spaces[0].Exact = true
 				n := f.nodes["a:1"]

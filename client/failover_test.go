@@ -3,10 +3,10 @@ package client_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -19,7 +19,7 @@ type exactPair struct {
 
 func withExactPair(t *testing.T, test func(*testing.T, exactPair)) {
 	for seed := range uint64(4) { // The client starts at either node.
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			f := newFake("a:1", "b:1")
 			p := exactPair{fakeCluster: f, a: f.nodes["a:1"], b: f.nodes["b:1"]}
 			f.change(func() {

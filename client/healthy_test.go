@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -164,7 +165,7 @@ func (c healthyConn) commit(q *seqpb.AllocRequest, admitted func()) error {
 
 // run returns the sorted delays of the calls, and one of their errors.
 func (c healthyCase) run(t *testing.T, flowControl bool) (delays []time.Duration, failure error) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake([]string{"a:1", "b:1", "c:1"}[:c.nodes]...)
 		f.change(func() {
 			f.Spaces[0].Exact = c.exact

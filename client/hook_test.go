@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -44,7 +43,7 @@ func (h *hooked) only(t *testing.T) (e client.CallEvent) {
 }
 
 func TestHookRunsOnceForEachKindOfCall(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, h, ctx := dialHooked(t, newFake("a:1"))
 		key := client.UID(1)
 		for _, call := range []struct {
@@ -76,7 +75,7 @@ func TestHookRunsOnceForEachKindOfCall(t *testing.T) {
 }
 
 func TestHookSeparatesTheQueueFromTheNodesTime(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c, h, ctx := dialHooked(t, f, client.WithInFlight(1))
 		f.change(func() { f.nodes["a:1"].latency, f.nodes["a:1"].tookMs = 100*time.Millisecond, 70 })
@@ -105,7 +104,7 @@ func TestHookSeparatesTheQueueFromTheNodesTime(t *testing.T) {
 }
 
 func TestHookCountsTheAttemptsThatALateReplyOvertakes(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.change(func() {
 			f.Spaces[0].Exact = true
@@ -123,7 +122,7 @@ func TestHookCountsTheAttemptsThatALateReplyOvertakes(t *testing.T) {
 }
 
 func TestTimeoutSaysWhereTheTimeWent(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c, h, ctx := dialHooked(t, f, client.WithInFlight(1), client.WithBudget(time.Second))
 		defer close(f.block("a:1"))

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
 )
 
@@ -24,7 +23,7 @@ func TestDialEnvTakesItsSettingsFromTheEnvironment(t *testing.T) {
 		t.Setenv("SEQ_SERVER", c.servers)
 		t.Setenv("SEQ_CLUSTER_ID", c.id)
 		t.Setenv("SEQ_CA", c.ca)
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			cl, err := client.DialEnv(t.Context(), client.WithTransport(newFake("a:1")))
 			if err == nil {
 				defer cl.Close()
@@ -46,7 +45,7 @@ func TestDialWithCachedRoutesWaitsOnlyForASeedThatNamesAnotherCluster(t *testing
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cache := client.WithRouteCache(filepath.Join(t.TempDir(), "routes"))
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				first := dial(t, newFake("a:1"), cache)
 				synctest.Wait()
 				if err := first.Close(); err != nil {

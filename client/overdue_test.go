@@ -3,10 +3,10 @@ package client_test
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -30,7 +30,7 @@ func (c *fakeCluster) arrivals() (n int) {
 }
 
 func TestSlowCommitIsAwaitedAndThenNotSentTwice(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const commit = 600 * time.Millisecond
 		f, c := dialExact(t, commit)
 		for want := int64(1); want <= 20; want++ {
@@ -50,7 +50,7 @@ func TestSlowCommitIsAwaitedAndThenNotSentTwice(t *testing.T) {
 }
 
 func TestLateReplyKeepsTheOrderOfOneKeysRequests(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, c := dialExact(t, 600*time.Millisecond)
 		one := client.Request{Key: client.UID(1), N: 1}
 		results, err := c.AllocMany(t.Context(), []client.Request{one, {Key: client.UID(2), N: 1}, one, one})
@@ -66,7 +66,7 @@ func TestLateReplyKeepsTheOrderOfOneKeysRequests(t *testing.T) {
 }
 
 func TestUnansweredAttemptsReportAnUnknownResult(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, c := dialExact(t, time.Hour)
 		if _, err := c.Alloc(t.Context(), client.UID(1)); !errors.Is(err, client.ErrUnknownResult) {
 			t.Errorf("got %v", err)
@@ -75,7 +75,7 @@ func TestUnansweredAttemptsReportAnUnknownResult(t *testing.T) {
 }
 
 func TestReadGetsMoreTimeAfterTheStoresWereTooSlow(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].fail = func(string) seqpb.Code { return seqpb.Code_CODE_BUSY }
 		c := dial(t, f)

@@ -2,14 +2,14 @@ package client
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestCopiesOfAProcessShareNoRequestID(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var original requestIDs
 		first := original.next()
 		for _, pause := range []time.Duration{time.Millisecond, runPause} {

@@ -13,7 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -23,7 +22,7 @@ func TestCallEndsWithinItsTimeLimit(t *testing.T) {
 		seqpb.Code_CODE_BUSY, seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNAVAILABLE,
 	} {
 		t.Run(status.CodeText(code), func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := newFake("a:1")
 				f.nodes["a:1"].fail = func(string) seqpb.Code { return code }
 				c := dial(t, f, client.WithBudget(2*time.Second))
@@ -60,7 +59,7 @@ func TestTransientFailuresAreRetriedUntilSuccess(t *testing.T) {
 		seqpb.Code_CODE_BUSY, seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNAVAILABLE,
 	} {
 		t.Run(status.CodeText(code), func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := newFake("a:1")
 				f.nodes["a:1"].fail = func(string) seqpb.Code { return code }
 				c := dial(t, f)
@@ -78,7 +77,7 @@ func TestNonRetryableCodesFailAfterOneAttempt(t *testing.T) {
 		seqpb.Code_CODE_INVALID_ARGUMENT, seqpb.Code_CODE_EXHAUSTED, seqpb.Code_CODE_UNAUTHORIZED, seqpb.Code_CODE_UNKNOWN_RESULT, 77,
 	} {
 		t.Run(status.CodeText(code), func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := newFake("a:1")
 				n := f.nodes["a:1"]
 				n.fail = func(string) seqpb.Code { return code }
@@ -99,7 +98,7 @@ func TestNonRetryableCodesFailAfterOneAttempt(t *testing.T) {
 }
 
 func TestLostReplyWithoutRequestIDIsNotRetried(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].dropReplies = true
 		c := dial(t, f)
@@ -120,7 +119,7 @@ func TestLostReplyWithoutRequestIDIsNotRetried(t *testing.T) {
 
 func TestLostReplyWithRequestIDIsRetried(t *testing.T) {
 	id := [16]byte{1, 2, 3}
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].dropReplies = true
 		c := dial(t, f)
@@ -143,7 +142,7 @@ func TestLostReplyWithRequestIDIsRetried(t *testing.T) {
 }
 
 func TestCallReportsUnknownResultWhenRetryAfterLostReplyFails(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		n := f.nodes["a:1"]
 		n.dropReplies = true
@@ -162,7 +161,7 @@ func TestCallReportsUnknownResultWhenRetryAfterLostReplyFails(t *testing.T) {
 }
 
 func TestReadIsRetriedAndNeverReturnsUnknownResult(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].dropReplies = true
 		f.Counters["uid/1"] = 7
@@ -179,7 +178,7 @@ func TestReadIsRetriedAndNeverReturnsUnknownResult(t *testing.T) {
 }
 
 func TestUnsentCallIsRetried(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		f.change(func() { f.nodes["a:1"].down = true })
@@ -195,7 +194,7 @@ func TestUnsentCallIsRetried(t *testing.T) {
 }
 
 func TestGapQueryIsRetriedUntilCallTimeout(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		f.change(func() { f.nodes["a:1"].down = true })
@@ -215,7 +214,7 @@ func TestGapQueryIsRetriedUntilCallTimeout(t *testing.T) {
 }
 
 func TestBatchTimeoutIsSetByEarliestCallerDeadline(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].cold = func(string) bool { return true }
 		c := dial(t, f)
@@ -266,7 +265,7 @@ func (f *fakeConn) Advance(ctx context.Context, _ *seqpb.AdvanceRequest) (*seqpb
 }
 
 func TestUnconfirmedAdvanceAdvisesToRepeatIt(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, err := dial(t, newFake("a:1")).Advance(t.Context(), client.UID(1), 5)
 		if !errors.Is(err, client.ErrUnknownResult) || !strings.HasSuffix(err.Error(), "may or may not have been advanced; repeat the call") {
 			t.Errorf("an advance takes no request ID, but the advice is: %v", err)
@@ -275,7 +274,7 @@ func TestUnconfirmedAdvanceAdvisesToRepeatIt(t *testing.T) {
 }
 
 func TestRetriesOfALargeAdvanceAreSentOneAtATime(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = 200 * time.Millisecond
 		targets := make([]client.Target, 20_000)
@@ -290,7 +289,7 @@ func TestRetriesOfALargeAdvanceAreSentOneAtATime(t *testing.T) {
 }
 
 func TestOneRequestIDCannotCoverAKeyTwice(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, id := dial(t, newFake("a:1")), [16]byte{1}
 		reqs := []client.Request{{Key: client.UID(1), N: 1, RequestID: id}, {Key: client.UID(2), N: 1, RequestID: id}, {Key: client.In("uid", "1"), N: 1, RequestID: id}}
 		if _, err := c.AllocMany(t.Context(), reqs); !errors.Is(err, client.ErrInvalidArgument) {

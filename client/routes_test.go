@@ -10,12 +10,11 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/router"
 )
 
 func TestRouteRefreshesAreRateLimited(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithBudget(3*time.Second))
 		f.change(func() {
@@ -48,7 +47,7 @@ func TestRouteRefreshesAreRateLimited(t *testing.T) {
 }
 
 func TestRouteSubscriptionFailsOver(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		synctest.Wait()
@@ -78,7 +77,7 @@ func TestRouteSubscriptionFailsOver(t *testing.T) {
 }
 
 func TestRouteSubscriptionFailsOverWhenUnresponsiveNodeIsRemoved(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		synctest.Wait()
@@ -107,7 +106,7 @@ func TestRouteSubscriptionFailsOverWhenUnresponsiveNodeIsRemoved(t *testing.T) {
 
 func TestClientSubscribesElsewhereWhenServerSendsNoRouteTable(t *testing.T) {
 	for hung, other := range map[string]string{"a:1": "b:1", "b:1": "a:1"} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			f := newFake("a:1", "b:1")
 			stuck := make(chan struct{})
 			defer close(stuck)
@@ -124,7 +123,7 @@ func TestClientSubscribesElsewhereWhenServerSendsNoRouteTable(t *testing.T) {
 }
 
 func TestWatchDeliversEachNewRouteTable(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		synctest.Wait()
@@ -154,7 +153,7 @@ func TestWatchDeliversEachNewRouteTable(t *testing.T) {
 }
 
 func TestClientAcceptsOlderRouteTableAfterRepeatedNotOwnerErrors(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		nowhere := ""
 		f.nodes["a:1"].hint = &nowhere
@@ -178,7 +177,7 @@ func TestClientAcceptsOlderRouteTableAfterRepeatedNotOwnerErrors(t *testing.T) {
 
 func TestDialUsesRouteCacheWhenServersAreUnreachable(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "routes")
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f, client.WithRouteCache(path))
 		synctest.Wait()
@@ -208,7 +207,7 @@ func TestCorruptRouteCacheIsReplaced(t *testing.T) {
 	if err := os.WriteFile(path, []byte("seqroute and then garbage, garbage, garbage"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithRouteCache(path))
 		if _, err := c.Alloc(t.Context(), client.UID(0)); err != nil {
@@ -221,7 +220,7 @@ func TestCorruptRouteCacheIsReplaced(t *testing.T) {
 }
 
 func TestDialRejectsClusterWithDifferentName(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		start := time.Now()
 		_, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(f), client.WithCluster("prod"), client.WithBudget(time.Second))
@@ -238,7 +237,7 @@ func TestDialRejectsClusterWithDifferentName(t *testing.T) {
 }
 
 func TestDialWaitsForAServer(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].down = true
 		go func() {
@@ -258,7 +257,7 @@ func TestDialWaitsForAServer(t *testing.T) {
 }
 
 func TestRouteLookupReturnsNodeThatOwnsKey(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f, client.WithBudget(time.Second))
 		r, err := c.Route(t.Context(), client.UID(inSection(3)))

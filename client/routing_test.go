@@ -8,11 +8,10 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestRedirectToOwnerIsFollowedWithoutBackoff(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.Quiet = true
 		c := dial(t, f)
@@ -35,7 +34,7 @@ func TestRedirectToOwnerIsFollowedWithoutBackoff(t *testing.T) {
 }
 
 func TestRedirectUpdatesRouteTable(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		f.change(func() { f.moveAll("b:1") })
@@ -54,7 +53,7 @@ func TestRedirectUpdatesRouteTable(t *testing.T) {
 }
 
 func TestClientBacksOffAfterThreeRedirects(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.Quiet = true
 		c := dial(t, f, client.WithBudget(time.Second))
@@ -90,7 +89,7 @@ func TestClientBacksOffAfterThreeRedirects(t *testing.T) {
 }
 
 func TestClientLearnsOfFailoverFromPushedRouteUpdate(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		f.change(func() {
@@ -121,7 +120,7 @@ func TestClientLearnsOfFailoverFromPushedRouteUpdate(t *testing.T) {
 }
 
 func TestNoCallFailsWhileNodesAreDrained(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1", "c:1")
 		for _, n := range f.nodes {
 			n.latency = time.Millisecond
@@ -201,7 +200,7 @@ func TestNoCallFailsWhileNodesAreDrained(t *testing.T) {
 const routeChangeDelay = 200 * time.Millisecond
 
 func TestQueuedCallsAreReroutedWhenSectionMoves(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		stuck := make(chan struct{})
 		f.nodes["a:1"].stuck = stuck
@@ -239,7 +238,7 @@ func TestQueuedCallsAreReroutedWhenSectionMoves(t *testing.T) {
 
 func TestClientFindsNewOwnerQuicklyWhicheverServerItTriesFirst(t *testing.T) {
 	for seed := range uint64(8) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			f := newFake("a:1", "b:1")
 			c := dial(t, f, client.WithSeed(seed))
 			synctest.Wait()
@@ -264,7 +263,7 @@ func TestClientFindsNewOwnerQuicklyWhicheverServerItTriesFirst(t *testing.T) {
 }
 
 func TestClientKeepsWaitingForSlowNodeThatRegainsKeyOwnership(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dialOne(t, f, "b:1")
 		synctest.Wait()
@@ -279,7 +278,7 @@ func TestClientKeepsWaitingForSlowNodeThatRegainsKeyOwnership(t *testing.T) {
 }
 
 func TestReadOnDeadNodeIsRetriedOnNewOwner(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dialOne(t, f, "b:1")
 		stuck := make(chan struct{})
@@ -303,7 +302,7 @@ func TestReadOnDeadNodeIsRetriedOnNewOwner(t *testing.T) {
 }
 
 func TestAllocWaitsForOldOwnersReplyWhenKeyChangesOwner(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.Forgetful = true
 		held := make(chan struct{})
@@ -329,7 +328,7 @@ func TestAllocWaitsForOldOwnersReplyWhenKeyChangesOwner(t *testing.T) {
 }
 
 func TestAllocWithRequestIDOnDeadNodeIsRetriedOnNewOwner(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dialOne(t, f, "b:1")
 		synctest.Wait()
@@ -345,7 +344,7 @@ func TestAllocWithRequestIDOnDeadNodeIsRetriedOnNewOwner(t *testing.T) {
 }
 
 func TestConnectionsToRemovedNodesAreClosed(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dialOne(t, f, "b:1")
 		if _, err := c.Alloc(t.Context(), client.UID(0)); err != nil {
@@ -367,7 +366,7 @@ func TestConnectionsToRemovedNodesAreClosed(t *testing.T) {
 }
 
 func TestAllocFailsWithUnavailableWhenOwnerIsUnreachable(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dialOne(t, f, "b:1")
 		f.change(func() { f.nodes["a:1"].down = true })

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -97,7 +98,7 @@ func firstFailure(t *testing.T, c *client.Client, seconds int) (err error) {
 func TestClientFailsOnlyWhileMostSeedsNameAnotherCluster(t *testing.T) {
 	for moved, want := range []error{nil, nil, client.ErrWrongCluster, client.ErrWrongCluster} {
 		t.Run(fmt.Sprint(moved), func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newRepointed()
 				c := r.client(t, discardLog)
 				work(t, c, 1)
@@ -123,7 +124,7 @@ func TestClientFailsOnlyWhileMostSeedsNameAnotherCluster(t *testing.T) {
 }
 
 func TestClientWithAClusterIDFailsAlthoughItsClusterStillAnswers(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRepointed()
 		c := r.client(t, discardLog, client.WithClusterID("id-1"))
 		work(t, c, 20)
@@ -135,7 +136,7 @@ func TestClientWithAClusterIDFailsAlthoughItsClusterStillAnswers(t *testing.T) {
 }
 
 func TestClientOfANodeHoldsNoVote(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRepointed()
 		foreign := client.WithIdentify(func(context.Context, string) string { return "id-2" })
 		ctx := frames.WithWiring(t.Context(), frames.Wiring{Transport: r, InNode: true})
@@ -148,7 +149,7 @@ func TestClientOfANodeHoldsNoVote(t *testing.T) {
 
 func TestWaitingCallFailsOnceItsClusterHasBeenReplaced(t *testing.T) {
 	for _, pin := range []string{"", "id-1"} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := newRepointed()
 			c := r.client(t, discardLog, client.WithClusterID(pin), client.WithBudget(time.Hour))
 			r.point(threeSeeds...)
@@ -166,7 +167,7 @@ func TestWaitingCallFailsOnceItsClusterHasBeenReplaced(t *testing.T) {
 }
 
 func TestWatchAloneNoticesAnotherCluster(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRepointed()
 		c := r.client(t, discardLog)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -180,7 +181,7 @@ func TestWatchAloneNoticesAnotherCluster(t *testing.T) {
 
 func TestOtherClusterIsLoggedToTheDefaultLoggerUnlessTheClientHasOne(t *testing.T) {
 	for _, hasLogger := range []bool{false, true} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r, byDefault, own := newRepointed(), captureDefaultLog(t), &testenv.LogBuffer{}
 			var opts []client.Option
 			want, unwanted := byDefault, own
@@ -200,7 +201,7 @@ func TestOtherClusterIsLoggedToTheDefaultLoggerUnlessTheClientHasOne(t *testing.
 }
 
 func TestFailingSeedChecksAreLoggedOnceForEachSeedAndOutage(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, lines := newRepointed(), captureDefaultLog(t)
 		c := r.client(t)
 		for i, phase := range []struct {
@@ -216,7 +217,7 @@ func TestFailingSeedChecksAreLoggedOnceForEachSeedAndOutage(t *testing.T) {
 }
 
 func TestWatchReportsTheLowerValuesAfterARestore(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRepointed()
 		r.old.change(func() { r.old.Counters["conv/busy"], r.old.Counters["conv/unused"] = 1000, 500 })
 		c := r.client(t, discardLog)

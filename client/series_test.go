@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -71,7 +72,7 @@ func TestRepeatedKeyIsNumberedInRequestOrder(t *testing.T) {
 	} {
 		for _, keys := range []int{1, 3, 40} {
 			t.Run(fmt.Sprint(name, ", keys ", keys), func(t *testing.T) {
-				testenv.Bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					f := newFake("a:1", "b:1")
 					f.nodes["a:1"].latency = 3 * time.Millisecond
 					c := dial(t, f, client.WithMaxBatch(16), client.WithBudget(time.Minute))
@@ -91,7 +92,7 @@ func TestRepeatedKeyIsNumberedInRequestOrder(t *testing.T) {
 }
 
 func TestRepeatsOfAKeyShareABatch(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		succeeds(dial(t, f).AllocMany(t.Context(), repeatedKeys(100, 3)))(t)
 		if got := fmt.Sprint(f.nodes["a:1"].batches); got != "[100]" {
@@ -101,7 +102,7 @@ func TestRepeatsOfAKeyShareABatch(t *testing.T) {
 }
 
 func TestRequestIsNotRetriedAfterALaterOneForItsKeyHasSucceeded(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		items := 0
 		f.nodes["a:1"].fail = func(string) seqpb.Code {
@@ -120,7 +121,7 @@ func TestRequestIsNotRetriedAfterALaterOneForItsKeyHasSucceeded(t *testing.T) {
 }
 
 func TestRepeatedKeyFailsWholeWhenTheCallEnds(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithMaxBatch(4))
 		for _, fault := range []func(){

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 var inBothSets = []client.Request{{Key: client.UID(1), N: 1}, {Key: client.UID(inS2), N: 1}}
@@ -18,7 +18,7 @@ var inBothSets = []client.Request{{Key: client.UID(1), N: 1}, {Key: client.UID(i
 // withLostSet runs a test from the moment in which s2 is killed, and again with s2 frozen.
 func withLostSet(t *testing.T, test func(t *testing.T, c *client.Client, revive func())) {
 	for _, frozen := range []bool{false, true} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := newTwoSets(t)
 			c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
 			if err != nil {
@@ -91,7 +91,7 @@ func TestPatientCallsWaitForADownSet(t *testing.T) {
 
 func TestRestartingOrOverloadedNodeIsNoDownSet(t *testing.T) {
 	for _, overloaded := range []bool{false, true} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			f := newFake("a:1", "b:1")
 			c := dial(t, f)
 			owner := f.nodes["a:1"]
@@ -108,7 +108,7 @@ func TestRestartingOrOverloadedNodeIsNoDownSet(t *testing.T) {
 }
 
 func TestMigratingKeyIsNoDownSet(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c, n := dial(t, f), f.nodes["a:1"]
 		f.change(func() { n.deny, n.noGaps = true, true })
@@ -120,7 +120,7 @@ func TestMigratingKeyIsNoDownSet(t *testing.T) {
 }
 
 func TestIdleClientStopsProbing(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c, n := dial(t, f), f.nodes["a:1"]
 		f.change(func() { n.deny, n.leaderless = true, true })

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -54,7 +55,7 @@ func newTwoSets(t *testing.T) twoSets {
 }
 
 func TestClientDiscoversSecondSetsNodesThroughItsStores(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
 		if err != nil {
@@ -76,7 +77,7 @@ func TestClientDiscoversSecondSetsNodesThroughItsStores(t *testing.T) {
 
 // The client knows the nodes of neither s2 nor s3, so the keys of both fail at the same moment.
 func TestWatchDiscoversAHealthySetAfterAKeyOfADeadOne(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const inS3 = 2 * inS2
 		s, spaces := newTwoSets(t), terms.DefaultSpaces()
 		m, err := sets.Assemble(3, map[string][]sets.Range{
@@ -104,7 +105,7 @@ func TestWatchDiscoversAHealthySetAfterAKeyOfADeadOne(t *testing.T) {
 }
 
 func TestHungSetDoesNotDelayCallsToOtherSet(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
 		if err != nil {
@@ -142,7 +143,7 @@ func TestHungSetDoesNotDelayCallsToOtherSet(t *testing.T) {
 // The call's first keys belong to an unresponsive Set, and fill the client's in-flight limit for
 // that Set. Only those keys may fail. The healthy Set's keys must be served immediately.
 func TestMultiKeyCallServesHealthySetWhileAnotherSetHangs(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
 		if err != nil {
@@ -220,7 +221,7 @@ func TestMultiKeyCallServesHealthySetWhileAnotherSetHangs(t *testing.T) {
 // The call has more keys than may be in flight to one Set. The rest must be sent as earlier ones
 // complete.
 func TestLargeCallAcrossTwoSetsCompletes(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1), client.WithMaxBatch(10))
 		if err != nil {
@@ -259,7 +260,7 @@ func TestLargeCallAcrossTwoSetsCompletes(t *testing.T) {
 // Only the Set that owns a key stores its gaps. The client must ask that Set, even if the key is
 // assigned to no node.
 func TestGapQueryIsSentToSetThatOwnsKey(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		for name, f := range s {
 			f.change(func() {

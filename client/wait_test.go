@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // Calls reuse their memory, including a timer that an earlier call has set. The pauses make that
@@ -15,7 +15,7 @@ import (
 func TestCallEndsAtItsOwnDeadlineAfterEarlierCalls(t *testing.T) {
 	for _, budget := range []time.Duration{time.Millisecond, 39 * time.Millisecond, 40 * time.Millisecond, 100 * time.Millisecond} {
 		for _, pause := range []time.Duration{0, 39 * time.Millisecond, time.Second} {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := newFake("a:1")
 				c := dial(t, f, client.WithBudget(budget))
 				for want := int64(1); want <= 3; want++ {

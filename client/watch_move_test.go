@@ -120,7 +120,7 @@ func atIndex(index uint64) *seqpb.WatchPosition {
 
 // inScript runs f once the uids 0 to 5 have values on a stream at position 10. A request takes two keys.
 func inScript(t *testing.T, f func(s *script, first *scriptedStream)) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cluster := newFake("a:1")
 		s := &script{Transport: cluster, t: t, opened: make(chan *scriptedStream, 100)}
 		c := dial(t, cluster, client.WithTransport(s), client.WithMaxBatch(2), discardLog)

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -33,7 +34,7 @@ func drain(t *testing.T, w *client.KeyWatch) (values map[client.Key]int64, refus
 }
 
 func TestWatchReportsAddedKeysAndForgetsRemovedOnes(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := dial(t, newFake("a:1", "b:1"))
 		a, b, w := client.UID(1), client.Name("conv", "b"), c.NewWatch()
 		defer w.Close()
@@ -60,7 +61,7 @@ func TestWatchReportsAddedKeysAndForgetsRemovedOnes(t *testing.T) {
 }
 
 func TestClosedWatchEndsItsStreamsAndItsCallers(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		w := dial(t, f).NewWatch()
 		testenv.Must(t, w.Add(client.UID(1)))
@@ -82,7 +83,7 @@ func TestClosedWatchEndsItsStreamsAndItsCallers(t *testing.T) {
 }
 
 func TestNodeThatRefusesOneKeyStillServesTheOthers(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.change(func() { f.nodes["a:1"].fail = failing("3", seqpb.Code_CODE_UNAUTHORIZED) })
 		w := dial(t, f).NewWatch()
@@ -106,7 +107,7 @@ func failing(key string, code seqpb.Code) func(string) seqpb.Code {
 }
 
 func TestWatchIsRefusedAtANodeWithoutEditableStreams(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].fixedStreams = true
 		w := dial(t, f).NewWatch()
@@ -121,7 +122,7 @@ func TestWatchIsRefusedAtANodeWithoutEditableStreams(t *testing.T) {
 }
 
 func TestManyWatchesShareOneStream(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		var all []*watched

@@ -13,7 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -88,7 +87,7 @@ func (w *watched) want(key client.Key, n int64) {
 }
 
 func TestWatchKeysReportsLatestValuesWhenKeysChangeOwner(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1", "c:1")
 		c := dial(t, f)
 		var keys []client.Key
@@ -121,7 +120,7 @@ func TestWatchKeysReportsLatestValuesWhenKeysChangeOwner(t *testing.T) {
 }
 
 func TestWatchKeysSurvivesNodeFailure(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		key := client.UID(inSection(0))
@@ -142,7 +141,7 @@ func TestWatchKeysSurvivesNodeFailure(t *testing.T) {
 }
 
 func TestSlowWatcherGetsLatestValueAndIsToldThatUpdatesWereSkipped(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		key := client.UID(1)
@@ -164,7 +163,7 @@ func TestSlowWatcherGetsLatestValueAndIsToldThatUpdatesWereSkipped(t *testing.T)
 }
 
 func TestWatchKeysRejectsInvalidKeysAndEndsOnClose(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		for _, k := range []client.Key{{}, client.UID(1 << 40), client.Name("conv", ""), client.Name("none", "x")} {
@@ -194,7 +193,7 @@ func TestWatchKeysRejectsInvalidKeysAndEndsOnClose(t *testing.T) {
 }
 
 func TestWatchKeysUsesOneStreamForKeysThatMoveToSameNode(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.change(func() { f.moveAll("a:1") })
 		f.Push()
@@ -237,7 +236,7 @@ func TestWatchKeysUsesOneStreamForKeysThatMoveToSameNode(t *testing.T) {
 }
 
 func TestWatchKeysReportsKeysRejectedByNodeAtItsWatchLimit(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		well, full, node := client.UID(inSection(1)), client.UID(inSection(0)), "b:1"
@@ -290,7 +289,7 @@ func TestWatchKeysReportsKeysRejectedByNodeAtItsWatchLimit(t *testing.T) {
 }
 
 func TestWatchKeysReportsKeysWithUnreachableOwner(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		key := client.UID(inSection(0))
@@ -315,7 +314,7 @@ func TestWatchKeysReportsKeysWithUnreachableOwner(t *testing.T) {
 }
 
 func TestExistingWatchesContinueWhenNodeReachesItsWatchLimit(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.change(func() { f.moveAll("a:1") })
 		f.Push()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -14,7 +15,7 @@ import (
 
 // withCongestedNodes runs a test with a client whose window cannot grow, because both nodes report congestion.
 func withCongestedNodes(t *testing.T, test func(*testing.T, *fakeCluster, *client.Client, *sync.WaitGroup)) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.nodes["a:1"].congested, f.nodes["b:1"].congested = true, true
 		c := dial(t, f)
@@ -90,7 +91,7 @@ func TestInvalidCallsLeaveTheWindow(t *testing.T) {
 
 func TestQueuedKeyThatWouldBeAnsweredTooLateIsNotSentToACongestedNode(t *testing.T) {
 	for congested, want := range map[bool]error{true: client.ErrBusy, false: client.ErrUnknownResult} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			f := newFake("a:1")
 			f.nodes["a:1"].congested, f.nodes["a:1"].latency = congested, 300*time.Millisecond
 			c := dial(t, f, client.WithInFlight(1))
@@ -107,7 +108,7 @@ func TestQueuedKeyThatWouldBeAnsweredTooLateIsNotSentToACongestedNode(t *testing
 }
 
 func TestKeyThatMayHaveANumberIsRetriedAtACongestedNodeUntilItsDeadline(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		n := f.nodes["a:1"]
 		n.congested = true
@@ -126,7 +127,7 @@ func TestKeyThatMayHaveANumberIsRetriedAtACongestedNodeUntilItsDeadline(t *testi
 }
 
 func TestStallWithoutCongestionRefusesNothing(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		var calls sync.WaitGroup
@@ -143,7 +144,7 @@ func TestStallWithoutCongestionRefusesNothing(t *testing.T) {
 }
 
 func TestSetThatIsLostInASurgeDoesNotHoldUpTheKeysOfAnother(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1), client.WithBudget(time.Second))
 		testenv.Must(t, err)
@@ -169,7 +170,7 @@ func TestSetThatIsLostInASurgeDoesNotHoldUpTheKeysOfAnother(t *testing.T) {
 }
 
 func TestWindowRecoversIfTheDelayRoseDuringCongestion(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		n := f.nodes["a:1"]
 		n.latency = time.Millisecond

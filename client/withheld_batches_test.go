@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestSilentNearNodeGetsNoSecondBatchThatCannotBeRetried(t *testing.T) {
@@ -27,7 +26,7 @@ func TestSilentNearNodeGetsNoSecondBatchThatCannotBeRetried(t *testing.T) {
 		"full batch":    {firstKeys: maxBatch, batches: 2},
 		"request ID":    {firstKeys: 5, id: [16]byte{1}, batches: 2},
 	} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			f := newFake("a:1")
 			n := f.nodes["a:1"]
 			n.latency = test.latency
@@ -55,7 +54,7 @@ func TestSilentNearNodeGetsNoSecondBatchThatCannotBeRetried(t *testing.T) {
 }
 
 func TestBatchesStopOverlappingOnceTheyAreNotFull(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		n := f.nodes["a:1"]
 		c := dial(t, f, client.WithMaxBatch(10))
@@ -84,7 +83,7 @@ func TestBatchesStopOverlappingOnceTheyAreNotFull(t *testing.T) {
 }
 
 func TestBatchThatEndsBeforeARunCountsAsFull(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		n := f.nodes["a:1"]
 		c := dial(t, f, client.WithMaxBatch(10))

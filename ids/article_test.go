@@ -3,6 +3,7 @@ package ids
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -70,7 +71,7 @@ func (a *article) next(currentMills, nodeID int64) int64 {
 // TimeSlots must generate the same IDs as the reference algorithm, given a single process and
 // inputs that the algorithm handles correctly.
 func TestTimeSlotsMatchReferenceAlgorithm(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(48 * time.Hour)
 		g, a := slots(t, newCluster(), 3), &article{}
 		noon := time.Date(2000, 1, 3, 12, 0, 0, 0, beijing)
@@ -100,7 +101,7 @@ func TestTimeSlotIDsStayUniqueWhereOriginalAlgorithmFails(t *testing.T) {
 		{"more than 16 full seconds", func(i int) time.Time { return now.Add(time.Duration(max(0, 18-i/5000)) * time.Second) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				time.Sleep(time.Until(now))
 				const messages = 100_000
 				g, a := slots(t, newCluster(), 3), &article{}

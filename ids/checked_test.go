@@ -3,9 +3,8 @@ package ids
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 type checked struct {
@@ -16,7 +15,7 @@ type checked struct {
 func (c *checked) Err() error { return c.err }
 
 func TestGeneratorsUseNoReservationWhileTheirCounterReportsAnError(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(20 * 365 * 24 * time.Hour) // into the range of Snowflake IDs
 		ctx, c := t.Context(), &checked{Counter: newCluster()}
 		segments := must[*Segments](t)(NewSegments(c, "n"))

@@ -6,6 +6,7 @@ import (
 	"path"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -39,7 +40,7 @@ func (c twoSets) AllocShared(ctx context.Context, key string) (uint64, error) {
 }
 
 func TestReservationsAvoidADeadSetButStayInTheLowerHalf(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := twoSets{newCluster(), map[string]time.Duration{"even": time.Hour}}
 		p := pool{counter: c, key: "k", size: 16, perCounter: 2}
 		var at uint32
@@ -62,7 +63,7 @@ func TestReservationsAvoidADeadSetButStayInTheLowerHalf(t *testing.T) {
 }
 
 func TestReservationWaitsForASlowSetBesideADeadOne(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := twoSets{newCluster(), map[string]time.Duration{"even": time.Hour, "odd": 4 * time.Second}}
 		p := pool{counter: c, key: "k", size: 16, perCounter: 2}
 		if got, _, err := p.take(t.Context(), new(uint32), 1); got != 2 || err != nil {
@@ -72,7 +73,7 @@ func TestReservationWaitsForASlowSetBesideADeadOne(t *testing.T) {
 }
 
 func TestSessionShareAvoidsADeadSet(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := twoSets{newCluster(), map[string]time.Duration{"even": time.Hour}}
 		line := timeline{sequenceBits: 8, shares: sessionShares}
 		got, err := line.takeShare(t.Context(), pool{counter: c, key: "k", size: 16, perCounter: 1})
@@ -101,7 +102,7 @@ func (c oneSurvives) Alloc(ctx context.Context, key string, n uint32) (uint64, e
 }
 
 func TestTimeSlotsAvoidADeadSet(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g, err := NewTimeSlots(t.Context(), oneSurvives{newCluster(), "1"}, "chat", AnyNode)
 		testenv.Must(t, err)
 		defer g.Close()
@@ -120,7 +121,7 @@ func TestTimeSlotsAvoidADeadSet(t *testing.T) {
 // If the generator's clock is ahead, any of its minutes can be a future one for a restore.
 func TestTimeSlotsNeverDetourIntoTheUpperHalf(t *testing.T) {
 	for _, index := range []string{"2", "3", "4"} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			g, err := NewTimeSlots(t.Context(), oneSurvives{newCluster(), index}, "chat", AnyNode)
 			testenv.Must(t, err)
 			defer g.Close()

@@ -7,16 +7,16 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pgregory.net/rapid"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 )
 
 func TestSnowflakeIDsSpreadEvenlyOverShardsAtLowRate(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		g := flakes(t, newCluster(), Twitter)
 		for _, shards := range []int64{2, 3, 10, 16, 128} {
@@ -47,7 +47,7 @@ func (c *sharingCluster) AllocShared(ctx context.Context, key string) (uint64, e
 }
 
 func TestFiftyProcessesGetSessionIDsBeforeAndAfterARestore(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		seen := map[SessionID]bool{}
 		for _, c := range []restoredCluster{{cluster: newCluster()}, {newCluster(), 17_000, []time.Time{time.Now()}}} {
 			shared := &sharingCluster{RestorableCounter: c}
@@ -94,7 +94,7 @@ func TestProcessesNeverGetSameWorkerAndSequenceNumbers(t *testing.T) {
 const year = 365 * 24 * time.Hour
 
 func TestIDTimestampsReturnToPresentAfterClockJumpIsCorrected(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		g, seen := flakes(t, newCluster(), Twitter), newSeen()
 		by := clockOffset(g.line.clock)
@@ -115,7 +115,7 @@ func TestIDTimestampsReturnToPresentAfterClockJumpIsCorrected(t *testing.T) {
 }
 
 func TestErrorAdvisesRestartIfClockWasOutOfRangeAtStart(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(90 * year)
 		g := flakes(t, newCluster(), Twitter)
 		_, before := g.Next(t.Context())

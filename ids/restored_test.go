@@ -6,9 +6,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // restoredCluster is a fake cluster that lost all of its counters in each restore.
@@ -72,7 +71,7 @@ func (c distantCluster) Floor(ctx context.Context, key string) (uint64, []time.T
 }
 
 func TestConcurrentGeneratorsCanUseAllRemainingCapacityAfterRestores(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var restores []time.Time
 		for _, processes := range []int{120, 58, 24, 8, 0} {
 			restores = append(restores, time.Now())
@@ -99,7 +98,7 @@ func TestConcurrentGeneratorsCanUseAllRemainingCapacityAfterRestores(t *testing.
 
 func TestTimeSlotsNeverRepeatAfterRestores(t *testing.T) {
 	for _, perLife := range []int{200, 2600, 12_000} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			time.Sleep(48 * time.Hour)
 			began, seen := time.Now(), map[int64]bool{}
 			var restores []time.Time

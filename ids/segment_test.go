@@ -5,9 +5,8 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func segments(t testing.TB, c Counter) *Segments {
@@ -30,7 +29,7 @@ func TestOneProcessGetsConsecutiveIDs(t *testing.T) {
 }
 
 func TestSegmentSizeAdaptsToRequestRate(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := segments(t, newCluster())
 		for _, c := range []struct {
 			every      time.Duration
@@ -57,7 +56,7 @@ func (s slow) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
 }
 
 func TestNextSegmentIsPrefetchedBeforeCurrentRunsOut(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := segments(t, slow{newCluster()})
 		for range 1000 { // warm up until the range size matches the rate
 			must[int64](t)(g.Next(t.Context()))
@@ -75,7 +74,7 @@ func TestNextSegmentIsPrefetchedBeforeCurrentRunsOut(t *testing.T) {
 }
 
 func TestSegmentsFailDuringOutageAndRecoverAfterwards(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
 		g := segments(t, slow{c})
 		must[int64](t)(g.Next(t.Context()))

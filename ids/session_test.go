@@ -6,11 +6,11 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pgregory.net/rapid"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 )
 
@@ -25,7 +25,7 @@ func sessions(t testing.TB, c Counter) *Sessions {
 }
 
 func TestSessionIDEncodesTimeWorkerAndConversation(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
 		for worker := range uint32(16) {
 			g := sessions(t, c)

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func flakes(t testing.TB, c Counter, l Layout) *Snowflake {
@@ -28,7 +26,7 @@ func flakes(t testing.TB, c Counter, l Layout) *Snowflake {
 func in2020() { time.Sleep(time.Until(time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC))) }
 
 func TestSnowflakeIDEncodesTimeWorkerAndSequence(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
 		for worker := range uint32(3) {
@@ -47,7 +45,7 @@ func TestSnowflakeIDEncodesTimeWorkerAndSequence(t *testing.T) {
 }
 
 func TestCustomLayoutsWorkAndInvalidLayoutsAreRejected(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		epoch := time.Date(2015, 1, 1, 0, 0, 0, 0, time.UTC)
 		for _, l := range []Layout{
@@ -110,7 +108,7 @@ func clockOffset(c *clock) *atomic.Int64 {
 }
 
 func TestWorkerNumbersAreReusedEachMinuteWithoutDuplicateIDs(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
 		seen := newSeen()
@@ -128,7 +126,7 @@ func TestWorkerNumbersAreReusedEachMinuteWithoutDuplicateIDs(t *testing.T) {
 }
 
 func TestIDsStayUniqueAndAscendingWhenClockIsSetBack(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
 		seen := newSeen()
@@ -155,7 +153,7 @@ func TestIDsStayUniqueAndAscendingWhenClockIsSetBack(t *testing.T) {
 }
 
 func TestSnowflakeSurvives30SecondClusterOutage(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
 		g := flakes(t, c, Twitter)
@@ -186,7 +184,7 @@ func TestSnowflakeSurvives30SecondClusterOutage(t *testing.T) {
 // A short-lived process must not prefetch a second worker number, because session IDs have only 16
 // per minute.
 func TestShortLivedGeneratorReservesOnlyOneWorker(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
 		for range 59 {
@@ -203,7 +201,7 @@ func TestShortLivedGeneratorReservesOnlyOneWorker(t *testing.T) {
 }
 
 func TestNewGeneratorFailsWhenAllWorkerNumbersAreTaken(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		small := Twitter
 		small.WorkerBits = 5
@@ -226,7 +224,7 @@ func TestNewGeneratorFailsWhenAllWorkerNumbersAreTaken(t *testing.T) {
 }
 
 func TestWorkerNumbersRemainAvailableAfterMachineLoss(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
 		seen := newSeen()
@@ -238,7 +236,7 @@ func TestWorkerNumbersRemainAvailableAfterMachineLoss(t *testing.T) {
 }
 
 func TestIDGenerationFailsWhenTimeDoesNotFitTimestampField(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := flakes(t, newCluster(), Twitter) // the clock is in 2000, before the layout's epoch
 		if id, err := g.Next(t.Context()); !errors.Is(err, ErrOutOfReach) || id != 0 {
 			t.Errorf("%d, %v", id, err)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -68,7 +69,7 @@ func TestIDsStayUniqueAcrossRestartsClockChangesAndMachineLoss(t *testing.T) {
 	}
 	for kind, start := range makers {
 		t.Run(kind, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				in2020()
 				c, seen := newCluster(), newSeen()
 				var made, starts, steps, waits atomic.Int64

@@ -4,9 +4,8 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 var beijing = time.FixedZone("", 8*60*60)
@@ -22,7 +21,7 @@ func slots(t testing.TB, c Counter, node int) *TimeSlots {
 }
 
 func TestIDsComeFromNextSecondWhenOneSecondIsExhausted(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Hour)
 		g := slots(t, newCluster(), 0)
 		message := time.Date(2000, 1, 1, 10, 0, 0, 0, beijing).Add(700 * time.Millisecond)
@@ -43,7 +42,7 @@ func TestIDsComeFromNextSecondWhenOneSecondIsExhausted(t *testing.T) {
 
 // The examples come from section 4 of the article "Message numbers from timestamps".
 func TestTimeSlotsMatchPublishedWorkedExamples(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Hour)
 		g := slots(t, newCluster(), 2)
 		ten := time.Date(2000, 1, 1, 10, 0, 0, 0, beijing)
@@ -85,7 +84,7 @@ func TestParseTimeSlotDecodesFieldsAndRejectsInvalidIDs(t *testing.T) {
 }
 
 func TestIDsComeFromNextDayWhenLastSecondOfDayIsExhausted(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(16 * time.Hour)
 		g := slots(t, newCluster(), 0)
 		last := time.Date(2000, 1, 1, 23, 59, 59, 0, beijing)
@@ -103,7 +102,7 @@ func TestIDsComeFromNextDayWhenLastSecondOfDayIsExhausted(t *testing.T) {
 }
 
 func TestMessageTimesOutsideAcceptedRangeAreRejected(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(100 * 24 * time.Hour)
 		g := slots(t, newCluster(), 0)
 		now := time.Now()
@@ -125,7 +124,7 @@ func TestMessageTimesOutsideAcceptedRangeAreRejected(t *testing.T) {
 }
 
 func TestSameSecondOnDifferentDaysGetsDistinctIDs(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(100 * 24 * time.Hour)
 		g := slots(t, newCluster(), 0)
 		seen := newSeen()
@@ -144,7 +143,7 @@ func TestSameSecondOnDifferentDaysGetsDistinctIDs(t *testing.T) {
 }
 
 func TestPerSecondIDCountsAreResetWhenRingBufferWraps(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)
 		g := slots(t, newCluster(), 0)
 		for range 3 {
@@ -164,7 +163,7 @@ func TestPerSecondIDCountsAreResetWhenRingBufferWraps(t *testing.T) {
 }
 
 func TestIDGenerationFailsWhenNext24HoursHaveNoFreeIDs(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)
 		g := slots(t, newCluster(), 0)
 		now := time.Now()
@@ -197,7 +196,7 @@ func TestNodeNumbersAreValidatedAndAssignedRoundRobin(t *testing.T) {
 }
 
 func TestTimeSlotsRemainAvailableAfterMachineLoss(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)
 		c := newCluster()
 		seen := newSeen()

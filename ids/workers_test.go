@@ -5,8 +5,7 @@ import (
 	"errors"
 	"sync"
 	"testing"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"testing/synctest"
 )
 
 // rangedCluster is a RangedCounter in memory.
@@ -26,7 +25,7 @@ func (c *rangedCluster) Alloc(_ context.Context, key string, n uint32) (uint64, 
 }
 
 func TestAClusterHandsOutExactlyItsOwnWorkers(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cluster := &rangedCluster{from: 128, to: 256, counters: map[string]uint64{}}
 		firstID := func(l Layout) (int64, error) {
 			g, err := NewSnowflake(cluster, "orders", l)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -11,12 +12,11 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestAFloodOfJumpsIsSummarizedAndHidesNoOtherUser(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		entries, reachable := make(chan *seqpb.Event, 100), time.Now().Add(time.Minute)
 		a := startJumpAuditor(func(_ context.Context, e *seqpb.Event) error {
 			if time.Now().Before(reachable) {

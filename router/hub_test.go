@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"go.uber.org/goleak"
 )
 
@@ -22,7 +21,7 @@ func advance(table *Table, version uint64, owner terms.SessionID) Delta {
 }
 
 func TestSlowWatcherSkipsToNewestRouteTable(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := NewHub(demo(t))
 		first := h.Load()
 		got := make(chan *Table)
@@ -61,7 +60,7 @@ func TestSlowWatcherSkipsToNewestRouteTable(t *testing.T) {
 }
 
 func TestWaitingForRouteUpdateEndsOnCancelOrClose(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := NewHub(demo(t))
 		ctx, cancel := context.WithCancel(t.Context())
 		errs := make(chan error, 2)

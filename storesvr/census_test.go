@@ -4,12 +4,12 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -37,7 +37,7 @@ func (s *uidStore) Scan(f disk.Filter, after terms.Key, _ int) (raftnode.Page, e
 }
 
 func TestLeaderCountsItsOwnKeysOnlyAfterAChangeAndARest(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var store uidStore
 		store.stored.Store(500_000)
 		store.owned.Store(1 << 30)

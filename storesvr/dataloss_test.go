@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -116,7 +117,7 @@ func TestFirstStoreRejoinsExpandedGroupAfterLosingItsDisk(t *testing.T) {
 }
 
 func TestBootstrapWaitsForAllInitialPeers(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := emptyGroup(t, 3, nil)
 		defer time.Sleep(30 * time.Second)
 		defer g.stop()

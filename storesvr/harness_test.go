@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -62,7 +63,7 @@ func simulate(t *testing.T, nodes int, tune func(*Config), play func(t *testing.
 // simulateOver is like simulate, but lets the caller wrap each node's transport.
 func simulateOver(t *testing.T, nodes int, tune func(*Config), wrap func(*raft.InmemTransport) raft.Transport, play func(t *testing.T, g *group)) {
 	t.Helper()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := emptyGroup(t, nodes, tune)
 		g.wrap = wrap
 		// Give Raft's leftover goroutines time to exit.

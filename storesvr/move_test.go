@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -50,7 +51,7 @@ func (w *multiSet) stores(set string) (out []string) {
 // function against them.
 func simulateSets(t *testing.T, nodes map[string]int, tune func(*Config), play func(t *testing.T, w *multiSet)) {
 	t.Helper()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := &multiSet{t: t, of: map[string]*group{}, down: map[string]bool{}, tune: tune}
 		for set, n := range nodes {
 			w.of[set] = emptyGroup(t, n, func(c *Config) { w.configure(set, c) })

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -75,7 +76,7 @@ var applierWaits = regexp.MustCompile(`RWMutex\)\.Lock\(.*\n.*\n.*fsm\)\.change\
 func TestLargeReadReleasesLockPeriodically(t *testing.T) {
 	testenv.Slow(t)
 	const atOnce = 64
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := emptyGroup(t, 1, nil)
 		st := durable.MemoryStorage()
 		var got func()

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -67,7 +68,7 @@ func onSlowDisks(t *testing.T, play func(t *testing.T, g *group, disks map[strin
 
 // atDistance is like onSlowDisks for stores that are a round trip apart.
 func atDistance(t *testing.T, roundTrip time.Duration, play func(t *testing.T, g *group, disks map[string]*slowDisk)) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := emptyGroup(t, 3, nil)
 		g.likeTCP, g.roundTrip = true, roundTrip
 		disks := map[string]*slowDisk{}
@@ -317,7 +318,7 @@ func TestLeaderWithStalledDiskIsReplacedWithinLease(t *testing.T) {
 
 func TestInjectedWriteDelayIsReadFromFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "delay")
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		st := durable.DelayWrites(durable.MemoryStorage(), file)
 		for text, want := range map[string]time.Duration{"60ms\n": 60 * time.Millisecond, "": 0, "soon": 0} {
 			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

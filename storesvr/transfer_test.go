@@ -10,7 +10,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 )
@@ -52,7 +51,7 @@ func TestLeadershipTransferToUnreachablePeersLeaksNoGoroutines(t *testing.T) {
 }
 
 func transferToUnreachablePeers(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var held atomic.Bool
 		release := make(chan struct{})
 		g := emptyGroup(t, 3, nil)

@@ -8,12 +8,10 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestMemoryReclamationWaitsForEarlierReaders(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		if err := g.Wait(t.Context()); err != nil {
 			t.Fatal(err)
@@ -47,7 +45,7 @@ func TestMemoryReclamationWaitsForEarlierReaders(t *testing.T) {
 }
 
 func TestNewReadersDoNotStarveMemoryReclamation(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
@@ -75,7 +73,7 @@ func TestNewReadersDoNotStarveMemoryReclamation(t *testing.T) {
 }
 
 func TestWaitingForReadersHonorsContextDeadline(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		tok := g.Enter()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -16,7 +16,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -113,7 +112,7 @@ func TestFailedForwardingReturnsUnavailableOrUnknownResult(t *testing.T) {
 }
 
 func TestForwardingMayExceedDefaultTimeoutButNotCallerDeadline(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := pipeline(func(r *Request) { notify.Pause(r.Context(), r.Timeout) }, func(ctx context.Context, _ []*Item) error { return ctx.Err() })
 		if err := alloc(t.Context(), p, GRPC, 2); err != nil {
 			t.Errorf("no time was left to forward: %v", err)
@@ -127,7 +126,7 @@ func TestForwardingMayExceedDefaultTimeoutButNotCallerDeadline(t *testing.T) {
 }
 
 func TestConcurrentLargeRequestsAreLimited(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 		var working, waiting atomic.Int32
 		work, arrive := make(chan struct{}), make(chan struct{})
@@ -155,7 +154,7 @@ func TestConcurrentLargeRequestsAreLimited(t *testing.T) {
 }
 
 func TestMetricsCountEachPipelinedRequestButTimeTheWholeBatch(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := pipeline(func(*Request) { time.Sleep(250 * time.Millisecond) }, nil)
 		r := p.Begin(Alloc, CallerOf(t.Context(), Frames))
 		r.Independent = true

@@ -56,7 +56,7 @@ func (noRoutes) Versions(uint64, uint64) (uint64, uint64, *seqpb.RouteTable) { r
 
 // withRoomFor runs body, and checks that no key stays in flight once its requests are canceled.
 func withRoomFor(t *testing.T, keys int, body func(context.Context, *Pipeline)) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Local: stalledLocal{}, Routes: noRoutes{}, MaxKeys: 10_000, MaxCount: 1, MaxWait: time.Minute, MaxKeysInFlight: keys})
 		ctx, cancel := context.WithCancel(t.Context())
 		body(ctx, p)

@@ -19,7 +19,7 @@ import (
 )
 
 func TestSurgeIsRefusedBeforeItReachesTheStores(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		stores := make(chan struct{}, 1) // They commit 100 requests a second.
 		p := pipeline(func(r *Request) {
 			err := r.AwaitStores(len(r.Items), &r.Items[0])
@@ -62,7 +62,7 @@ func TestEmptyFirstReplyIsSentOnlyIfTheCommitIsLate(t *testing.T) {
 		congested bool
 		replies   int
 	}{{time.Millisecond, false, 1}, {50 * time.Millisecond, false, 2}, {50 * time.Millisecond, true, 1}, {time.Second, true, 2}} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			sent := make(chan *seqpb.AllocReply, 2)
 			empty := seqpb.AllocReply{More: true, Congested: c.congested, Prefer: "leader:1"}
 			send := withLateFirstReply(empty, 0, func(rep *seqpb.AllocReply) { sent <- rep })
@@ -91,7 +91,7 @@ func TestBatchGetsAPromptFirstReplyUnlessTheNodeIsCongested(t *testing.T) {
 
 func TestUnconfirmedCommitIsBlamedOnOverloadOnlyInASurge(t *testing.T) {
 	for others, want := range map[int]bool{1: false, 100: true} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			p := pipeline(func(r *Request) {
 				err := r.AwaitStores(len(r.Items), &r.Items[0])
 				time.Sleep(50 * time.Millisecond)
@@ -119,7 +119,7 @@ func TestUnconfirmedCommitIsBlamedOnOverloadOnlyInASurge(t *testing.T) {
 
 func TestLackOfRoomIsBlamedOnOverloadOnlyInASurge(t *testing.T) {
 	for others, want := range map[int]bool{1: false, 100: true} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			p := pipeline(func(r *Request) {
 				if !r.CanWait() {
 					return
@@ -159,7 +159,7 @@ func (d timedOut) Park(report func([]int, bool)) {
 }
 
 func TestDeferredReplyNamesTheOverload(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := pipeline(func(r *Request) {
 			err := r.AwaitStores(len(r.Items), &r.Items[0])
 			if r.Incremental {
@@ -190,7 +190,7 @@ func TestDeferredReplyNamesTheOverload(t *testing.T) {
 
 // A command that is answered from memory never blocks, so only the end of its command frees its turn.
 func TestLargeCommandsLeaveTheirTurns(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := pipeline(func(r *Request) {
 			for i := range r.Items {
 				r.Items[i].Finish(nil)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -50,7 +51,7 @@ func TestSlowRequestsTimeIsDividedByCause(t *testing.T) {
 		"below the threshold": {waitAtStores(99 * time.Millisecond), time.Hour, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				p := pipeline(c.local, func(context.Context, []*Item) error {
 					time.Sleep(wait / 4)
 					return nil
@@ -78,7 +79,7 @@ func TestSlowLogNamesTheUserOrSaysThatANodeForwarded(t *testing.T) {
 	guard := access.NewGuard()
 	guard.Learn(access.Users{Version: 1, Key: "key", List: []access.User{{Name: "app", Role: access.Admin, Token: access.HashToken("secret")}}})
 	for token, want := range map[string]string{"secret": "app", "key": "(forwarded)"} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			p := pipeline(waitAtStores(time.Second), nil)
 			p.cfg.Guard = guard
 			log := withSlowLog(t, p)
@@ -91,7 +92,7 @@ func TestSlowLogNamesTheUserOrSaysThatANodeForwarded(t *testing.T) {
 }
 
 func TestSlowPipelineIsLoggedAsTheCommandThatWaited(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := pipeline(waitAtStores(time.Second), nil)
 		log := withSlowLog(t, p)
 		r := p.Begin(Current, CallerOf(t.Context(), Redis))
@@ -108,7 +109,7 @@ func TestSlowPipelineIsLoggedAsTheCommandThatWaited(t *testing.T) {
 }
 
 func TestQuietStreamsAndImportsAreNoSlowRequests(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := pipeline(nil, nil)
 		log := withSlowLog(t, p)
 		for _, op := range []*Operation{Watch, WatchRoutes, Advance} {
@@ -127,7 +128,7 @@ func TestQuietStreamsAndImportsAreNoSlowRequests(t *testing.T) {
 
 func TestOnlyASlowReplySaysHowLongTheNodeTook(t *testing.T) {
 	for wait, want := range map[time.Duration]uint32{9 * time.Millisecond: 0, 10 * time.Millisecond: 10, time.Second: 1000} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			p := pipeline(waitAtStores(wait), nil)
 			p.cfg.Routes = unversioned{}
 			rep, err := p.Seq(GRPC).Alloc(t.Context(), &seqpb.AllocRequest{Uids: []uint64{1}})

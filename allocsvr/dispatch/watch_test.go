@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/keywatch"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -42,7 +42,7 @@ func watch(ctx context.Context, p *Pipeline, over Protocol, opts WatchOptions, s
 
 func TestWatchOutlastsBriefUnreadinessAndEndsIfItPersists(t *testing.T) {
 	for _, over := range []Protocol{Frames, GRPC, HTTP} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 			p := New(Config{Local: quietNode{}, Remote: quietRemote{}, MaxKeys: 1, Ready: func() error {
 				if at := time.Since(start); (at > time.Second && at < 2*time.Second) || at > time.Minute {
@@ -60,7 +60,7 @@ func TestWatchOutlastsBriefUnreadinessAndEndsIfItPersists(t *testing.T) {
 
 func TestWatchWithItsOwnHeartbeatOutlastsAnElectionAndEndsWhenItsNodeIsCutOff(t *testing.T) {
 	for _, silently := range []bool{false, true} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 			reach := func(ctx context.Context) error {
 				at := time.Since(start)

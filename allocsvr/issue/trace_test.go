@@ -23,7 +23,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -49,7 +48,7 @@ const traces = "testdata/traces"
 //	stored uid=U                    prints the last number that the stores know
 func TestTraces(t *testing.T) {
 	datadriven.Walk(t, traces, func(t *testing.T, path string) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := newScript(t)
 			defer s.close()
 			datadriven.RunTest(t, path, s.run)

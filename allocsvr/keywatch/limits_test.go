@@ -3,9 +3,8 @@ package keywatch
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // fill takes all that an account may.
@@ -31,7 +30,7 @@ func TestEachUserLeavesRoomForTheNext(t *testing.T) {
 }
 
 func TestReportNamesAUserWhileItIsAtItsLimit(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := NewLimits(100, 1)
 		want := func(report string) {
 			t.Helper()

@@ -12,7 +12,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/changefeed"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -39,7 +38,7 @@ type rig struct {
 
 func inRig(t *testing.T, f func(r *rig)) {
 	t.Helper()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, end := context.WithCancel(t.Context())
 		r := &rig{t: t, ctx: ctx, pool: NewKeyPool(1 << 20), values: map[terms.Key]terms.Seq{}, perKey: 10 * time.Microsecond, timeout: 2 * time.Second}
 		r.Index = New(Config{Sections: 8, Source: r, Feed: &r.feed, Throttle: &r.throttle, Watched: &r.watched})

@@ -81,7 +81,7 @@ func TestTransferredCacheIsUsedOnlyIfAllChunksArrived(t *testing.T) {
 		"at an epoch before":       {[]*seqpb.TakeWindowRequest{request(three, 1)}, 4, false},
 		"never":                    {nil, 5, false},
 	} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			t.Log(name)
 			s := NewStage("c", 2, nil, 8)
 			for _, q := range c.send {
@@ -102,7 +102,7 @@ func TestTransferredCacheIsUsedOnlyIfAllChunksArrived(t *testing.T) {
 }
 
 func TestTransferredCacheKeepsItsAgeIfTheWallClocksDiffer(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Hour)
 		s := NewStage("c", 2, nil, 8)
 		s.must(t, request(3, 0), seqpb.RefusalCode_REFUSAL_NONE)
@@ -124,7 +124,7 @@ func TestNewOwnerUsesReceivedRequestIDsOnlyIfSectionEpochMatches(t *testing.T) {
 }
 
 func TestReceivedCachesHaveMemoryLimitAndExpire(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := NewStage("c", 2, nil, 8)
 		s.limit = 3 * entryBytes * partEntries
 		s.must(t, request(2*partEntries, 1), seqpb.RefusalCode_REFUSAL_NONE)
@@ -347,7 +347,7 @@ func carry(t *testing.T, n *network, each int) (released []terms.Section, arrive
 }
 
 func TestLargeCachesAreSentInBoundedMessages(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := &network{}
 		released, arrived, failed, _ := carry(t, n, partEntries+partEntries/2)
 		if len(released) != 4 || arrived != 4 || failed != 0 || n.calls < 4 || n.most > 1<<20 {
@@ -362,7 +362,7 @@ func TestLargeCachesAreSentInBoundedMessages(t *testing.T) {
 }
 
 func TestSmallCachesAreSentInOneMessage(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := &network{}
 		if _, arrived, _, _ := carry(t, n, 10); arrived != 4 || n.calls != 1 {
 			t.Errorf("%d arrived, in %d messages", arrived, n.calls)
@@ -371,7 +371,7 @@ func TestSmallCachesAreSentInOneMessage(t *testing.T) {
 }
 
 func TestHandoverCompletesEvenIfCacheTransferFails(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := &network{inject: func(call int) error {
 			if call > 2 {
 				return errors.New("reset")
@@ -392,7 +392,7 @@ func TestHandoverCompletesEvenIfCacheTransferFails(t *testing.T) {
 }
 
 func TestCacheTransferIsRetriedWhileNewOwnerIsNotReady(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := &network{inject: func(call int) error {
 			if call == 3 {
 				return &refusedError{&seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_BUSY}}
@@ -409,7 +409,7 @@ func TestCacheTransferIsRetriedWhileNewOwnerIsNotReady(t *testing.T) {
 }
 
 func TestCacheTransferIsNotRetriedAfterPermanentRejection(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := &network{inject: func(int) error { return &refusedError{&seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_INVALID}} }}
 		if released, _, failed, took := carry(t, n, 10); len(released) != 4 || failed != 4 || took != 0 || n.calls != 1 {
 			t.Errorf("%d released, %d failed, after %v and %d calls", len(released), failed, took, n.calls)
@@ -423,7 +423,7 @@ func TestSlowNewOwnerReceivesAllCaches(t *testing.T) {
 		each int
 	}{"each message": {60 * time.Millisecond, partEntries + partEntries/2}, "one": {transferTimeout - time.Millisecond, 10}} {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				n := &network{slow: c.slow}
 				if released, arrived, failed, _ := carry(t, n, c.each); len(released) != 4 || arrived != 4 || failed != 0 {
 					t.Errorf("%d released, %d arrived, %d failed", len(released), arrived, failed)
@@ -434,7 +434,7 @@ func TestSlowNewOwnerReceivesAllCaches(t *testing.T) {
 }
 
 func TestTimeoutAppliesToWholeTransferNotEachMessage(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := &network{slow: transferTimeout * 3 / 10}
 		released, arrived, failed, took := carry(t, n, partEntries+partEntries/2)
 		if len(released) != 4 || arrived+failed != 4 || arrived == 0 || failed == 0 || took > transferTimeout {
@@ -444,7 +444,7 @@ func TestTimeoutAppliesToWholeTransferNotEachMessage(t *testing.T) {
 }
 
 func TestTransferToUnresponsiveOwnerTimesOut(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := &network{slow: time.Hour}
 		released, arrived, failed, took := carry(t, n, 10)
 		if len(released) != 4 || arrived != 0 || failed != 4 || took > transferTimeout+time.Millisecond {

@@ -12,7 +12,6 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 )
 
@@ -63,7 +62,7 @@ func TestRetryWithDifferentCountIsRejected(t *testing.T) {
 }
 
 func TestRetryWaitsForInFlightOriginal(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, 0)
 		o, err := f.table.Begin(1, uid(256), reqID(1), 2, start)
 		if err != nil || o.Kind != Miss {
@@ -95,7 +94,7 @@ func TestRetryWaitsForInFlightOriginal(t *testing.T) {
 }
 
 func TestOneRetryExecutesWhenOriginalAborts(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, 0)
 		o, _ := f.table.Begin(1, uid(256), reqID(1), 2, start)
 		var wg sync.WaitGroup

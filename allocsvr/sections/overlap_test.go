@@ -2,16 +2,16 @@ package sections
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestOverlapOfASwitchIgnoresStepsOfTheWallClock(t *testing.T) {
 	steps := func(terms.Space) Steps { return Steps{Min: 100, Max: 100} }
 	for _, step := range []time.Duration{-time.Hour, time.Hour} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			space, key := terms.Space{ID: 1, Name: "chat", Exact: true}, terms.Key{Space: 1}
 			s := new(Spaces).withSpaces([]terms.Space{space}, steps)
 			space.Exact, space.SwitchedMS = false, time.Now().UnixMilli()

@@ -10,7 +10,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -87,7 +86,7 @@ func (i *item) Done(res state.OpResult, err error) {
 
 func inBubble(t *testing.T, s *store, cfg QueueConfig, f func(q *Queue)) {
 	t.Helper()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cfg.Executor, s.ctx = s, t.Context()
 		q := NewQueue(cfg)
 		defer q.Close()
@@ -112,8 +111,7 @@ func TestUrgentItemIsSentImmediatelyAndLaterItemsAreBatched(t *testing.T) {
 		for i := 1; i < 5; i++ {
 			submit(t, q, Urgent, &its[i])
 		}
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if len(s.batches) != 2 || len(s.batches[0]) != 1 || len(s.batches[1]) != 4 {
 			t.Fatalf("batches %v, want one of 1 and one of 4", s.batches)
 		}
@@ -141,8 +139,7 @@ func TestPrefetchesAreBatchedByDelayOrCount(t *testing.T) {
 		for range 10 {
 			submit(t, q, Prefetch, &item{})
 		}
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if len(s.batches) != 1 || s.at[0].Sub(start) != DefaultPrefetchDelay {
 			t.Fatalf("%d batches, the first after %v; want 1 after %v", len(s.batches), s.at[0].Sub(start), DefaultPrefetchDelay)
 		}
@@ -185,8 +182,7 @@ func TestRetriedBatchIsRebuiltFromCurrentState(t *testing.T) {
 		a.step, b.moot = 7, true
 		late := &item{step: 3}
 		submit(t, q, Urgent, late)
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if len(s.batches) != 3 {
 			t.Fatalf("%d batches, want 3", len(s.batches))
 		}
@@ -229,13 +225,11 @@ func TestEveryPriorityClassGetsShareOfFullBatch(t *testing.T) {
 			submit(t, q, Release, &back[i])
 			submit(t, q, Prefetch, &pre[i])
 		}
-		time.Sleep(2500 * time.Microsecond)
-		synctest.Wait()
+		synctest.Sleep(2500 * time.Microsecond)
 		if urgent[11].done == 0 || back[1].done == 0 || pre[1].done == 0 {
 			t.Errorf("after one batch: urgent %d, release %d, prefetch %d", urgent[11].done, back[1].done, pre[1].done)
 		}
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		for i := range urgent {
 			if urgent[i].done+back[i].done+pre[i].done != 3 {
 				t.Fatalf("item %d of some lane was not settled once", i)
@@ -250,8 +244,7 @@ func TestReleasesKeepTheirOrderAcrossRetries(t *testing.T) {
 		for i := range 100 {
 			submit(t, q, Release, &item{step: terms.Seq(i + 1)})
 		}
-		time.Sleep(10 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Second)
 		want := terms.Seq(1)
 		for _, b := range s.batches[3:] {
 			for _, op := range b {

@@ -65,7 +65,7 @@ func readUIDs(t *testing.T, q *ReadQueue, timeout time.Duration, kind ReadKind, 
 }
 
 func inReadBubble(t *testing.T, s *readStore, test func(*testing.T, *ReadQueue)) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		q := NewReadQueue(s.send)
 		defer q.Close()
 		test(t, q)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -42,7 +41,7 @@ func (p manualPipeline) start(ops []state.Op, _ int, done func(func() ([]state.O
 // pipelined runs f against a new queue and passes it two helpers. The first submits an item. The
 // second checks which batches were sent since the previous check.
 func pipelined(t *testing.T, f func(add func(Lane, terms.Seq), expect func(string) []sentBatch)) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := manualPipeline{sent: make(chan sentBatch, 10)}
 		q := NewQueue(QueueConfig{Executor: p})
 		defer q.Close()

@@ -8,14 +8,12 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 const ms = time.Millisecond
 
 func withLog(t *testing.T, f func(*testing.T, *SlowLog, *observer.ObservedLogs)) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		core, lines := observer.New(zap.InfoLevel)
 		l := StartSlowLog(DefaultSlowThreshold, zap.New(core))
 		defer l.Close()
@@ -28,8 +26,7 @@ func request(times Times) *SlowEntry {
 }
 
 func sleep(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // pause makes the timer as late as a pause of the process would, and returns before the timer has fired.

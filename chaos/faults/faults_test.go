@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 type fakeCluster struct {
@@ -54,7 +54,7 @@ func (p *fakeCluster) Start(ctx context.Context, n string) error {
 
 func play(t *testing.T, p *fakeCluster, cfg Config, long time.Duration) (h *history.History, err error) {
 	t.Helper()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), long)
 		defer cancel()
 		rec := history.NewRecorder()

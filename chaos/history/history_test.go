@@ -9,9 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func sample() *History {
@@ -128,7 +127,7 @@ func FuzzRead(f *testing.F) {
 }
 
 func TestTimestampsIncreaseEvenWhenClockStandsStill(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		a, b := r.Client(), r.Client()
 		first := a.Call(Op{Kind: Alloc, Key: "k", N: 1})
@@ -171,7 +170,7 @@ func TestConcurrentRecordingLosesNothing(t *testing.T) {
 }
 
 func TestRecorderStoresDeduplicationCacheStartRelativeToRunStart(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		time.Sleep(time.Second)
 		since := time.Now()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -13,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -104,7 +104,7 @@ func keys(n int) []string {
 func run(t *testing.T, m *memory, cfg Config, d time.Duration) *history.History {
 	t.Helper()
 	var h *history.History
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		rec := history.NewRecorder()
 		ctx, cancel := context.WithTimeout(t.Context(), d)
 		defer cancel()
@@ -169,7 +169,7 @@ func TestSameSeedMakesTheSameCalls(t *testing.T) {
 }
 
 func TestFinalAllocationErrorNamesUnavailableKey(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		err := Finish(ctx, history.NewRecorder(), []string{"uid/7"}, down{newMemory()})

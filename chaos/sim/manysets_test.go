@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
@@ -40,7 +41,7 @@ func TestHundredSets(t *testing.T) {
 	testenv.Long(t)
 	opt := Options{Seed: 1, Sets: manySets, Stores: 1, Allocs: 1, Spares: -1, PartKeys: 1000, Weather: network.Calm()}.withDefaults()
 	var rep Report
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := &manySetsPlay{play: newCluster(opt).play(t)}
 		defer p.stopAndCheck(&rep)
 		defer p.stopAllocs()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
@@ -13,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -112,7 +112,7 @@ func runPlay(t *testing.T, seed uint64, tr trap, bugs Bugs) []string {
 	}
 	opt = opt.withDefaults()
 	var rep Report
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(opt)
 		if c.ownership != nil {
 			c.ownership.addKey(uidKey(one))

@@ -8,6 +8,7 @@ import (
 	"os"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/check"
@@ -15,7 +16,6 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/load"
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -26,7 +26,7 @@ func Run(t *testing.T, opt Options) Report {
 	t.Helper()
 	opt = opt.withDefaults()
 	rep := Report{Seed: opt.Seed}
-	testenv.Bubble(t, func(*testing.T) {
+	synctest.Test(t, func(*testing.T) {
 		c := newCluster(opt)
 		c.owners = newOwners(c)
 		c.events.Wrong = c.monitor.violation

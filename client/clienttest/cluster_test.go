@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func next(t *testing.T, c *client.Client, key client.Key, want int64) client.Result {
@@ -22,7 +22,7 @@ func next(t *testing.T, c *client.Client, key client.Key, want int64) client.Res
 
 func inMemoryAndOverLoopback(t *testing.T, test func(t *testing.T, c *clienttest.Cluster, cl *client.Client)) {
 	t.Run("memory", func(t *testing.T) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := clienttest.Start(t, 2)
 			test(t, c, c.Client(t))
 		})
@@ -106,7 +106,7 @@ func TestInjectedGapIsReportedOnlyByNextAllocation(t *testing.T) {
 }
 
 func TestInjectedErrorsAreReturnedUntilCleared(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := clienttest.Start(t, 1)
 		cl := c.Client(t)
 		key := client.UID(42)

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -68,7 +69,7 @@ func TestNewRefusesASpaceThatIsMissingOrNotExact(t *testing.T) {
 }
 
 func TestConversationThatWasNotImportedContinuesFromOpenIMsCounter(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := adapter(t, clienttest.Start(t, 1).Client(t), mongo{"max:a": 500, "max:b": 60, "max:c": 7})
 		expect(t, "the first block", 500)(s.Malloc(t.Context(), "a", 2))
 		expect(t, "the second", 502)(s.Malloc(t.Context(), "a", 1))
@@ -90,7 +91,7 @@ func expect(t *testing.T, what string, want int64) func(int64, error) {
 }
 
 func TestMallocReturnsNumberBeforeAllocatedBlock(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, s := sequences(t)
 		ctx := t.Context()
 		expect(t, "a new conversation", 0)(s.Malloc(ctx, "si_1_2", 0))
@@ -110,7 +111,7 @@ func TestMallocReturnsNumberBeforeAllocatedBlock(t *testing.T) {
 }
 
 func TestBlocksOfConcurrentCallersDoNotOverlap(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, s := sequences(t)
 		const callers, size = 50, 3
 		var wg sync.WaitGroup
@@ -135,7 +136,7 @@ func TestBlocksOfConcurrentCallersDoNotOverlap(t *testing.T) {
 }
 
 func TestImportedConversationContinuesAfterSetMaxSeq(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, s := sequences(t)
 		ctx := t.Context()
 		for _, to := range []int64{1000, 1000, 10} {
@@ -156,7 +157,7 @@ func TestImportedConversationContinuesAfterSetMaxSeq(t *testing.T) {
 }
 
 func TestClusterErrorsAreReturnedToCaller(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, s := sequences(t)
 		c.Fail(client.Name("openim", "sg_1"), client.KindBusy)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -172,7 +173,7 @@ func TestClusterErrorsAreReturnedToCaller(t *testing.T) {
 
 func TestMallocOutlastsAnOutageAndWastesNoNumber(t *testing.T) {
 	for _, kind := range []client.Kind{client.KindUnavailable, client.KindNotReady, client.KindBusy, client.KindUnknownResult, client.KindUnauthorized} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c, s := sequences(t)
 			key := client.Name("openim", "sg_1")
 			c.Fail(key, kind)
@@ -184,7 +185,7 @@ func TestMallocOutlastsAnOutageAndWastesNoNumber(t *testing.T) {
 }
 
 func TestMallocFailsIfWaitingCannotHelp(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cluster := clienttest.Start(t, 1)
 		c, key := cluster.Client(t), client.Name("openim", "sg_1")
 		s := adapter(t, c, mongo{})
@@ -203,7 +204,7 @@ func TestMallocFailsIfWaitingCannotHelp(t *testing.T) {
 }
 
 func TestLongConversationIDsHaveTheirOwnCounters(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, s := sequences(t)
 		ctx, first, second := t.Context(), fmt.Sprintf("si_%064d_%064d", 1, 2), fmt.Sprintf("si_%064d_%064d", 1, 3)
 		if err := s.SetMaxSeq(ctx, first, 7); err != nil {
@@ -240,7 +241,7 @@ func TestSetMinSeqsWritesToCacheInOneBatch(t *testing.T) {
 }
 
 func TestSetMaxSeqLeavesNoGap(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, s := sequences(t)
 		if err := s.SetMaxSeq(t.Context(), "sg_1", 57); err != nil {
 			t.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -16,7 +17,7 @@ import (
 func TestOnlyAGeneratorThatHasCountersInASpaceMayUseIt(t *testing.T) {
 	const minute = 8_000_000
 	for _, form := range []string{"ids/a/b/snowflake/%d/0", "ids/a/session/%d/0", "ids/a/timeslot/7/%d/0"} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			cl := clienttest.Start(t, 1).Client(t)
 			alloc := func(space string, minute int) error {
 				_, err := counter.Of(cl, space).Alloc(t.Context(), fmt.Sprintf(form, minute), 1)
@@ -40,7 +41,7 @@ func TestOnlyAGeneratorThatHasCountersInASpaceMayUseIt(t *testing.T) {
 }
 
 func TestSegmentsStayInTheSpaceOfTheirCounter(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cl := clienttest.Start(t, 1).Client(t)
 		_, err := cl.AllocN(t.Context(), client.Name("chat", "ids/old/segment"), 50)
 		testenv.Must(t, err)

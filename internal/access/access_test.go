@@ -5,9 +5,9 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -215,7 +215,7 @@ func asDenied(err error, to **DeniedError) bool {
 }
 
 func TestUserRateLimitAppliesAcrossConnections(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		g.Learn(listOf(t, adminUser, User{Name: "app", Role: Read, Rate: 100, Token: HashToken("a")}))
 		one, two := g.Login(Caller{}, "a"), g.Login(Caller{}, "a")

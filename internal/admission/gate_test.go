@@ -37,7 +37,7 @@ type tally struct {
 }
 
 func simulate(t *testing.T, run func(*testing.T, *service)) {
-	testenv.Bubble(t, func(t *testing.T) { run(t, &service{gate: NewNode(func() {}).commits}) })
+	synctest.Test(t, func(t *testing.T) { run(t, &service{gate: NewNode(func() {}).commits}) })
 }
 
 func calls(user string, timeout time.Duration) Work {
@@ -191,7 +191,7 @@ func TestElectionRefusesNothing(t *testing.T) {
 }
 
 func TestWaitInAStallIsNotCalledOverload(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := newSemaphore(1, nil)
 		held := g.take(1)
 		if _, err := g.Wait(t.Context(), calls("app", time.Second)); !errors.Is(err, ErrStalled) {
@@ -326,7 +326,7 @@ func TestNodeNamesWhoOverloadsItUntilThatEnds(t *testing.T) {
 }
 
 func TestRequestsTakeTurnsOnlyWhileTheSchedulerLags(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := NewNode(func() {})
 		if n.NeedsTurn(1) {
 			t.Error("an idle node makes requests take turns")
@@ -335,8 +335,7 @@ func TestRequestsTakeTurnsOnlyWhileTheSchedulerLags(t *testing.T) {
 		n.lag.due = n.lag.due.Add(-10 * lagMax) // The probe will run that much too late.
 		n.lag.mu.Unlock()
 		measure := func() bool {
-			time.Sleep(lagProbeEvery)
-			synctest.Wait()
+			synctest.Sleep(lagProbeEvery)
 			return n.NeedsTurn(1)
 		}
 		if !measure() {
@@ -352,7 +351,7 @@ func TestRequestsTakeTurnsOnlyWhileTheSchedulerLags(t *testing.T) {
 }
 
 func TestPollsArePacedOnlyDuringCongestion(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := NewNode(func() {})
 		n.polls = newRateLimiter(1, nil)
 		for _, want := range []time.Duration{0, 4 * pollRest} {
@@ -369,7 +368,7 @@ func TestPollsArePacedOnlyDuringCongestion(t *testing.T) {
 }
 
 func TestLightFlowsPassASurgeWithinABound(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := NewNode(func() {}).Stores(Allocation)
 		for !g.full() {
 			g.Take(100)
@@ -412,7 +411,7 @@ func TestAbandonedCommitShrinksTheWindowOnlyOnABusyNode(t *testing.T) {
 		"short timeout": {10 * lagMax, 10 * ms, false, false},
 		"cut off":       {10 * lagMax, 800 * ms, true, false},
 	} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			n, sent := NewNode(func() {}), time.Now()
 			g := n.Stores(Allocation)
 			g.Answered(sent, 1)
@@ -431,7 +430,7 @@ func TestAbandonedCommitShrinksTheWindowOnlyOnABusyNode(t *testing.T) {
 func TestBurstAtSlowStoresIsNoCongestionUnlessTheCPUIsShort(t *testing.T) {
 	const commit = 180 * ms
 	for lag, wantQueue := range map[time.Duration]bool{0: false, lagMax: true} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			n, began := laggingNode(lag), time.Now()
 			var burst sync.WaitGroup
 			for range 100 {

@@ -8,9 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 var errAdmitted = errors.New("the handshake would begin")
@@ -26,7 +25,7 @@ func dialConfig(protocols ...string) *tls.Config {
 }
 
 func TestStormOfHandshakesIsPacedAndLetsOtherClientsIn(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := NewNode(func() {})
 		n.handshakes = newRateLimiter(1, nil)
 		var wg sync.WaitGroup
@@ -88,7 +87,7 @@ func TestClientThatHasLeftCostsNoHandshake(t *testing.T) {
 
 func TestShortPausesDoNotSlowHandshakes(t *testing.T) {
 	for lag, want := range map[time.Duration]time.Duration{lagTolerated: handshakeRest, lagMax: handshakeRestMax} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			n, began := laggingNode(lag), time.Now()
 			n.handshakes = newRateLimiter(1, nil)
 			for range 2 {

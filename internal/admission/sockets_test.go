@@ -3,10 +3,10 @@ package admission
 import (
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // laggingNode returns a Node with a fixed scheduling delay, at which one connection reads at a time.
@@ -30,7 +30,7 @@ func readAll(n *Node, connections int) time.Duration {
 }
 
 func TestConnectionsTakeTurnsOnlyWhileTheCPUIsShort(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := laggingNode(2 * lagMax)
 		s := &socket{node: n}
 		expect := func(when string, lag time.Duration, want bool) {
@@ -68,7 +68,7 @@ func TestRestsBetweenReadsAreBoundedAndRefuseNothing(t *testing.T) {
 		{lagMax, 100, 99 * socketRest},
 		{lagMax, 2000, socketWaitMax / 2},
 	} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			if took := readAll(laggingNode(c.lag), c.connections); took != c.want {
 				t.Errorf("%d connections with a delay of %v took %v, want %v", c.connections, c.lag, took, c.want)
 			}
@@ -77,7 +77,7 @@ func TestRestsBetweenReadsAreBoundedAndRefuseNothing(t *testing.T) {
 }
 
 func TestConnectionThatGetsNoTurnReadsAnyway(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := laggingNode(lagMax)
 		n.sockets.take(1)
 		if took := readAll(n, 1); took != socketWaitMax {
@@ -87,7 +87,7 @@ func TestConnectionThatGetsNoTurnReadsAnyway(t *testing.T) {
 }
 
 func TestBusyConnectionsOfOneUserAreReportedAndLetOthersPass(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := laggingNode(lagMax)
 		readAs := func(user string) time.Duration {
 			s, began := &socket{node: n}, time.Now()
@@ -119,7 +119,7 @@ func TestBusyConnectionsOfOneUserAreReportedAndLetOthersPass(t *testing.T) {
 }
 
 func TestConnectionWithoutALoginWaitsAsTheAnonymousUser(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := laggingNode(lagMax)
 		n.sockets.take(1)
 		go (&socket{node: n}).Wait()

@@ -5,9 +5,8 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // load runs jobs for a simulated second on stores that answer in 5 ms. It returns each job's keys, and
@@ -46,7 +45,7 @@ func load(t *testing.T, g *Throttle, jobs int, callers bool) (sent []int, most i
 }
 
 func TestBulkWorkShrinksWhileCallersWaitButNeverStops(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var g Throttle
 		// A piece and its rest take 20 ms, so ten jobs get five turns each.
 		sent, most := load(t, &g, 10, true)

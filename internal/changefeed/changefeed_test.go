@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -98,7 +99,7 @@ func TestTruncatedPageIsRejected(t *testing.T) {
 }
 
 func TestRequestWaitsForAChange(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		l := New(Capacity, 1)
 		locked := func(f func(*Log)) error {

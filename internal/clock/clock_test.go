@@ -2,9 +2,8 @@ package clock
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestBoottimeIsMonotonic(t *testing.T) {
@@ -23,7 +22,7 @@ func TestBoottimeIsMonotonic(t *testing.T) {
 }
 
 func TestGoClockUsesSynctestTime(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := Go()
 		time.Sleep(3 * time.Second)
 		if got := c.Now(); got != 3*time.Second {

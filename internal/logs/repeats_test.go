@@ -3,16 +3,15 @@ package logs
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func observe(t *testing.T, f func(*zap.Logger, *observer.ObservedLogs)) {
-	testenv.Bubble(t, func(*testing.T) {
+	synctest.Test(t, func(*testing.T) {
 		inner, lines := observer.New(zap.InfoLevel)
 		f(zap.New(FoldRepeats(inner)), lines)
 		time.Sleep(3 * tick)

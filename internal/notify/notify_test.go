@@ -4,9 +4,8 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestSignalWakesOnlyGoroutinesAlreadyWaiting(t *testing.T) {
@@ -23,7 +22,7 @@ func TestSignalWakesOnlyGoroutinesAlreadyWaiting(t *testing.T) {
 }
 
 func TestInFlightCloseRejectsNewCallsAndWaitsForActiveCalls(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		g := NewInFlight()
 		if !g.Enter() {
 			t.Fatal("an open counter refused")
@@ -59,7 +58,7 @@ func TestOnlyFirstRecordedErrorIsKept(t *testing.T) {
 }
 
 func TestPauseReturnsWhenContextEnds(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if !Pause(ctx, time.Millisecond) {

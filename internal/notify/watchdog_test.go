@@ -4,9 +4,8 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestTimeRunsFromTheLastProgress(t *testing.T) {
@@ -23,7 +22,7 @@ func TestTimeRunsFromTheLastProgress(t *testing.T) {
 		"progress that is later": {func(s uint64) uint64 { return s / 11 }, time.Hour, limit},
 	} {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				start := time.Now()
 				ctx, cancel := context.WithTimeout(t.Context(), test.deadline)
 				defer cancel()

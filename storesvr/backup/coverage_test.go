@@ -8,7 +8,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -24,13 +23,12 @@ func (s *measuredSource) Coverage(bool) (state.Coverage, bool) {
 
 func TestLargeCounterIncreaseTriggersBackupWhileSetIsInService(t *testing.T) {
 	cfg := KeeperConfig{Dir: t.TempDir(), Every: time.Hour, Keep: 9, Set: "s1", Node: "n1", Logger: zap.NewNop()}
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		from := &measuredSource{}
 		k := NewKeeper(cfg, from)
 		go k.Run(t.Context())
 		expect := func(after time.Duration, files int, when string) {
-			time.Sleep(after)
-			synctest.Wait()
+			synctest.Sleep(after)
 			if got := k.files(); len(got) != files {
 				t.Fatalf("%s: %q, want %d backups", when, got, files)
 			}

@@ -15,7 +15,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -39,13 +38,12 @@ func (*source) AwaitCurrent(context.Context) error   { return nil }
 
 func TestBackupSchedulerKeepsNewestFilesAndReportsFailures(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "made", "[by]", "itself")
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		from := &source{}
 		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Hour, Keep: 3, Set: "s1", Node: "n1", Logger: zap.NewNop()}, from)
 		ctx, stop := context.WithCancel(t.Context())
 		go k.Run(ctx)
-		time.Sleep(10*time.Hour + time.Minute)
-		synctest.Wait()
+		synctest.Sleep(10*time.Hour + time.Minute)
 		if files := k.files(); len(files) != 3 {
 			t.Errorf("kept %q, want the newest three", files)
 		}
@@ -54,8 +52,7 @@ func TestBackupSchedulerKeepsNewestFilesAndReportsFailures(t *testing.T) {
 			t.Errorf("the newest is of %v ago, %q", time.Since(made), failure)
 		}
 		from.fails.Store(true)
-		time.Sleep(2 * time.Hour)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Hour)
 		if same, failure := k.Newest(); !same.Equal(made) || !strings.Contains(failure, "no disk") {
 			t.Errorf("after failures: %v, %q", same, failure)
 		}
@@ -70,7 +67,7 @@ func TestBackupSchedulerKeepsNewestFilesAndReportsFailures(t *testing.T) {
 // The directory holds backups dated years in the future, from a time when the clock was wrong.
 func TestBackupSchedulerReplacesFilesDatedInTheFuture(t *testing.T) {
 	dir := t.TempDir()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		put := func(prefix string, made time.Time) string {
 			path := filepath.Join(dir, prefix+made.Format(TimeLayout)+Suffix)
 			if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Chtimes(path, made, made)); err != nil {
@@ -85,8 +82,7 @@ func TestBackupSchedulerReplacesFilesDatedInTheFuture(t *testing.T) {
 		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Hour, Keep: 2, Set: "s1", Node: "n1", Logger: zap.NewNop()}, &source{})
 		ctx, stop := context.WithCancel(t.Context())
 		go k.Run(ctx)
-		time.Sleep(3*time.Hour + time.Minute)
-		synctest.Wait()
+		synctest.Sleep(3*time.Hour + time.Minute)
 		made, _ := k.Newest()
 		if age := time.Since(made); age != time.Minute {
 			t.Errorf("the newest is of %v ago", age)
@@ -116,7 +112,7 @@ func TestReadRejectsDamagedHeader(t *testing.T) {
 
 func TestBackupSchedulerReportsAndReplacesDeletedBackup(t *testing.T) {
 	dir := t.TempDir()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Hour, Keep: 3, Set: "s1", Node: "n1", Logger: zap.NewNop()}, &source{})
 		go k.Run(t.Context())
 		time.Sleep(time.Minute + coveragePoll/2)
@@ -147,14 +143,13 @@ func (s *laggingSource) AwaitCurrent(context.Context) error {
 
 func TestBackupSchedulerReportsOverdueFirstBackup(t *testing.T) {
 	dir := t.TempDir()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		from := &laggingSource{}
 		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Minute, Keep: 3, Set: "s1", Node: "n1", Logger: zap.NewNop()}, from)
 		go k.Run(t.Context())
 		want := func(after time.Duration, want string) {
 			t.Helper()
-			time.Sleep(after)
-			synctest.Wait()
+			synctest.Sleep(after)
 			if _, failure := k.Newest(); failure != want {
 				t.Errorf("failure %q, want %q", failure, want)
 			}

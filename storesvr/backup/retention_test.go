@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -20,7 +21,7 @@ func TestLocalRetentionSparesOtherClustersAndNewerData(t *testing.T) {
 		ahead uint64
 		kept  bool
 	}{{"own", 0, false}, {"own", 1, true}, {"other", 0, true}, {"ancestor", 1, false}} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			dir, made := t.TempDir(), time.Now().Add(-5*time.Hour)
 			own, earlier := backuptest.New("prod", "own"), backuptest.New("prod", c.id)
 			own.Recovery.Ancestors = map[string]int64{"ancestor": time.Now().UnixMilli()}

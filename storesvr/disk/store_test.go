@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pgregory.net/rapid"
@@ -364,7 +365,7 @@ func TestSnapshotRestoreDoesNotWaitForOpenReaders(t *testing.T) {
 func TestOpenSnapshotDoesNotBlockFakeClockAfterRestore(t *testing.T) {
 	stuck := time.AfterFunc(30*time.Second, func() { panic("simulated time stands still") })
 	defer stuck.Stop()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openTest(t, t.TempDir(), Options{})
 		fill(s, 1, 100)
 		v, err := s.Snapshot(100, testMeta())

@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -33,7 +32,7 @@ type scriptedCommit struct {
 }
 
 func script(t *testing.T, play func(s *scripted)) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &scripted{t: t, commits: map[string]*scriptedCommit{}}
 		s.overlap.Store(true)
 		s.combiner = newCombiner(s.commit, 100, 4096, s.overlap.Load)
@@ -202,7 +201,7 @@ func TestRoundsAreStaggeredByTheFastestSuccessfulCommit(t *testing.T) {
 
 func TestOverlapShortensTheWaitOfCallersOnASchedule(t *testing.T) {
 	const calls, took = 2000, 100 * time.Millisecond
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCombiner(func(round []waitingBatch, proposed func()) ([]state.Reply, error) {
 			proposed()
 			time.Sleep(took)

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -30,7 +29,7 @@ func echo(seen func([]waitingBatch)) commitRound {
 func never() bool { return false }
 
 func TestBusyCallersShareCommitsAndLoneCallerDoesNotWait(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const callers, calls = 32, 50
 		var commits, shared atomic.Int32
 		c := newCombiner(echo(func(round []waitingBatch) {
@@ -66,7 +65,7 @@ func TestBusyCallersShareCommitsAndLoneCallerDoesNotWait(t *testing.T) {
 }
 
 func TestOneLargeBatchDoesNotDelayTheNextCaller(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newCombiner(echo(func([]waitingBatch) {}), 100, 4096, never)
 		for _, callers := range []int{1, 20, 1} {
 			began, done := time.Now(), make(chan struct{})
@@ -79,7 +78,7 @@ func TestOneLargeBatchDoesNotDelayTheNextCaller(t *testing.T) {
 }
 
 func TestCombinedCommitsPreserveBatchOrderAndRespectSizeLimits(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var rounds []string
 		c := newCombiner(echo(func(round []waitingBatch) {
 			var ids []byte
@@ -128,7 +127,7 @@ func timeCall(c *combiner) time.Duration {
 }
 
 func TestDistantCallersShareOneCommit(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const callers, calls, took, wayBack = 64, 100, 24 * time.Millisecond, 12 * time.Millisecond
 		commits := 0
 		c := slowCommits(took, func([]waitingBatch) { commits++ })
@@ -152,7 +151,7 @@ func TestDistantCallersShareOneCommit(t *testing.T) {
 }
 
 func TestCallersOnAScheduleAreRarelyDelayed(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const calls, took = 2000, 100 * time.Millisecond
 		c := slowCommits(took, func([]waitingBatch) {})
 		var total atomic.Int64

@@ -3,6 +3,7 @@ package raftnode
 import (
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,7 +32,7 @@ func TestSnapshotGivesWayToCommitsUnlessItIsUrgent(t *testing.T) {
 		"the log is full":          {lag: lag, logBytes: logBytesMin + 1, least: work, most: work + lag},
 		"the node is leaving":      {lag: lag, leaving: true, most: work + lag},
 	} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			f, _ := testFSM(&durable.MemoryIdentity{})
 			g := &Group{fsm: f}
 			g.backups.Store(tc.backups)
@@ -59,7 +60,7 @@ func TestSnapshotGivesWayToCommitsUnlessItIsUrgent(t *testing.T) {
 }
 
 func TestOnlyABackupMakesASmallSnapshotUrgent(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		addr, transport := raft.NewInmemTransport("n1")
 		g, err := Start(Config{
 			ID: "n1", Cluster: "c", Set: "s1", Bootstrap: true, PeersAreAll: true,

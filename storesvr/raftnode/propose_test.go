@@ -3,6 +3,7 @@ package raftnode
 import (
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -26,7 +27,7 @@ func (*orderFSM) Restore(io.ReadCloser) error         { return nil }
 func TestProposalCannotBeOvertakenOnceItIsQueued(t *testing.T) {
 	conf, store, fsm := raft.DefaultConfig(), raft.NewInmemStore(), &orderFSM{}
 	conf.LocalID, conf.Logger = "n1", hclog.NewNullLogger()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		addr, transport := raft.NewInmemTransport("n1")
 		r, err := raft.NewRaft(conf, fsm, store, store, raft.NewInmemSnapshotStore(), transport)
 		testenv.Must(t, err)

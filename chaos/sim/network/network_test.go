@@ -7,13 +7,13 @@ import (
 	"io"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/chaos/sim/journal"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
@@ -42,7 +42,7 @@ func (e *echo) WatchRoutes(req *seqpb.RoutesRequest, s seqpb.Seq_WatchRoutesServ
 // withNetwork runs f on a network with one server "a" and one caller "c".
 func withNetwork(t *testing.T, f func(n *Network, srv *echo, proc *Process, c SeqConn)) {
 	t.Helper()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := New(1, journal.New(1000))
 		srv := &echo{}
 		p := n.Start("a")
@@ -184,7 +184,7 @@ func (h *holder) WatchRoutes(_ *seqpb.RoutesRequest, s seqpb.Seq_WatchRoutesServ
 }
 
 func TestAStreamBreaksWhenEitherProcessDies(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := New(1, journal.New(1000))
 		h := &holder{ended: make(chan error, 9)}
 		srv, caller := n.Start("a"), n.Start("c")
@@ -213,7 +213,7 @@ func TestAStreamBreaksWhenEitherProcessDies(t *testing.T) {
 }
 
 func TestLongPartitionBreaksStreamButShortPartitionOnlyDelaysIt(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := New(1, journal.New(1000))
 		a, b := newEnd(context.Background()), newEnd(context.Background())
 		l := newPipe[seqpb.RouteTable](n, "a", "b", "x", a, b)
@@ -256,7 +256,7 @@ func (acceptAllHost) NodeAt(string) string                { return "" }
 func (acceptAllHost) Whereabouts(string) ([]string, bool) { return nil, true }
 
 func TestRaftElectsAndReplicatesOverTheNetwork(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := New(3, journal.New(1000))
 		n.SetWeather(Rough())
 		names := []string{"s1", "s2", "s3"}

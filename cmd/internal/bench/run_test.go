@@ -8,15 +8,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // One call stalls for a second. Because latency is measured from the scheduled time, the hundred
 // calls queued behind it also count as slow.
 func TestLatencyIncludesTimeSpentWaitingForStalledCall(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		stall := func(call int) time.Duration {
 			if call == 100 {
 				return time.Second
@@ -52,7 +51,7 @@ func TestMissedScheduleIsReported(t *testing.T) {
 		// The callers never get past the calls of the warm-up.
 		{call: 410 * time.Millisecond, warmup: time.Second + time.Millisecond, unsent: 1000},
 	} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			f := &fake{delay: func(int) time.Duration { return c.call }}
 			r, stderr, err := runFake(t, f, config{callers: 2, keys: 10, warmup: c.warmup, duration: 10 * time.Second, rate: 100})
 			if err != nil {
@@ -74,7 +73,7 @@ func TestMissedScheduleIsReported(t *testing.T) {
 }
 
 func TestWarmUpIsCheckedButNotMeasured(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := &fake{delay: func(int) time.Duration { return time.Millisecond }}
 		r, _, err := runFake(t, f, config{callers: 1, keys: 10, warmup: 3 * time.Second, duration: time.Second, touch: true})
 		if err != nil || !r.Verified || r.Seconds < 0.99 || r.Seconds > 1.01 || r.Allocations < 990 || r.Allocations > 1001 {
@@ -89,7 +88,7 @@ func TestWarmUpIsCheckedButNotMeasured(t *testing.T) {
 func TestInterruptedRunReportsPartialResults(t *testing.T) {
 	for name, warmup := range map[string]time.Duration{"measuring": 0, "warming up": time.Minute} {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				time.AfterFunc(time.Second, cancel)
 				c := config{target: targetNative, mode: modeSingle, dist: distUniform, space: "uid", output: "table", callers: 2, clients: 1, batch: 1, keys: 10, warmup: warmup, duration: time.Hour, timeout: time.Second}
@@ -115,7 +114,7 @@ func TestInterruptedRunReportsPartialResults(t *testing.T) {
 }
 
 func TestCallersBackOffWhenTargetAlwaysFails(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := &fake{tamper: func(_ int, keys []int, got []number) { fail(got[:len(keys)], errFake, false) }, delay: func(int) time.Duration { return 0 }}
 		r, _, err := runFake(t, f, config{callers: 1, keys: 10, duration: 10 * time.Second, noVerify: true})
 		if err == nil || !strings.Contains(err.Error(), "all") || r.FirstError != errFake.Error() || f.calls > 200 {
@@ -126,7 +125,7 @@ func TestCallersBackOffWhenTargetAlwaysFails(t *testing.T) {
 
 func TestLatencyHistogramFileCountsEveryCall(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "h.hgrm")
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := &fake{delay: func(int) time.Duration { return 2 * time.Millisecond }}
 		if _, _, err := runFake(t, f, config{callers: 1, keys: 10, duration: time.Second, histogram: path}); err != nil {
 			t.Fatal(err)
@@ -143,7 +142,7 @@ func TestLatencyHistogramFileCountsEveryCall(t *testing.T) {
 
 func TestStatisticsFileHasOneLinePerSecond(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "seconds")
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := &fake{delay: func(call int) time.Duration { return time.Duration(1+call/500) * 2 * time.Millisecond }}
 		if _, _, err := runFake(t, f, config{callers: 1, keys: 10, duration: 3500 * time.Millisecond, seconds: path}); err != nil {
 			t.Fatal(err)

@@ -5,9 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestVerifierDetectsDuplicatesGapsAndReordering(t *testing.T) {
@@ -95,7 +94,7 @@ func TestVerifierDetectsDuplicatesGapsAndReordering(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := &fake{start: 1000}
 				if c.bend != nil {
 					f.tamper = c.bend(f)
@@ -134,7 +133,7 @@ func TestVerifierDetectsDuplicateAndGapWhenCountMatches(t *testing.T) {
 }
 
 func TestRunWithVerificationDisabledIsNotReportedAsVerified(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := &fake{tamper: func(_ int, _ []int, got []number) { got[0].seq = 7 }}
 		if r, _, err := runFake(t, f, config{callers: 1, keys: 1, duration: 10 * time.Millisecond, noVerify: true}); err != nil || r.Verified {
 			t.Errorf("%v %+v", err, r)

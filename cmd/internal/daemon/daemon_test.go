@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -108,7 +109,7 @@ func runOnFullDisk(t *testing.T, runs int) {
 	c := make(chan os.Signal, 1)
 	signal.Notify(c, syscall.SIGTERM)
 	signal.Stop(c)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		full := fmt.Errorf("raft.db: %w", syscall.ENOSPC)
 		starts, began := 0, time.Now()
 		start := func(*zap.Logger) (*Running, error) {
@@ -152,7 +153,7 @@ func TestFailedServerExitsWithItsError(t *testing.T) {
 }
 
 func TestHungShutdownTimesOut(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		hangs := make(chan struct{})
 		defer close(hangs)
 		began := time.Now()
@@ -184,7 +185,7 @@ func TestStopGoesOnWhileItProgressesAndTellsSystemd(t *testing.T) {
 	testenv.Must(t, err)
 	defer socket.Close()
 	t.Setenv(socketVariable, "notify")
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const timeout = time.Second
 		start := time.Now()
 		err := stop(t.Context(), zap.NewNop(), &Running{Stop: func(ctx context.Context) error {

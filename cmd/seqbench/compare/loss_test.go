@@ -3,13 +3,12 @@ package main
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestAnOutageShowsAsAnEmptySecondAndThenAsLatency(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		series, err := recordSeconds(t.Context(), &options{callers: 4, users: 10}, func(_ []string, numbers []uint64) error {
 			if time.Since(began)/time.Second == 1 {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -54,7 +55,7 @@ func TestOnlyMessagesThatEndInTheMeasuredTimeCount(t *testing.T) {
 }
 
 func TestAFailedCallIsRepeatedAndCountedButNotForever(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const pauses = int(messageTimeout / waitPause)
 		for failing, wantError := range map[int]bool{0: false, pauses: false, pauses + 1: true} {
 			m, calls := sentMessage{began: time.Now()}, 0

@@ -3,13 +3,14 @@ package main
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestPushIsTimedFromTheStartOfTheCallAndAMissingUpdateIsNoticed(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const users, lost = 50, 7
 		g := &gateway{numbers: make([]uint64, users), asked: map[int]time.Time{}}
 		for user := range users {

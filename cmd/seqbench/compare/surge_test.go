@@ -5,10 +5,10 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // queueOf serves 10,000 numbers a second in order of arrival, however late. It refuses when it is full.
@@ -27,7 +27,7 @@ func queueOf(length int) groupSender {
 }
 
 func TestASurgeCountsOnlyWhatIsServedInTime(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for name, c := range map[string]struct {
 			queue int
 			want  surgeLoad
@@ -45,7 +45,7 @@ func TestASurgeCountsOnlyWhatIsServedInTime(t *testing.T) {
 }
 
 func TestCapacityIsMeasuredWithoutFailures(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		if got, err := queueOf(8).capacity(t.Context(), 8, time.Second); got != 10_000 || err != nil {
 			t.Errorf("got %v, %v", got, err)
 		}

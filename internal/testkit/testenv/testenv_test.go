@@ -3,6 +3,7 @@ package testenv
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -13,7 +14,7 @@ func (*failure) Helper() {}
 func (f *failure) Fatalf(format string, args ...any) { f.message = fmt.Sprintf(format, args...) }
 
 func TestPollingEndsWhenTheConditionHolds(t *testing.T) {
-	Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, want := range []time.Duration{0, 37 * time.Millisecond, time.Second} {
 			start := time.Now()
 			if got := Eventually(t, time.Second, "time passes", func() bool { return time.Since(start) >= want }); got != want {
@@ -24,7 +25,7 @@ func TestPollingEndsWhenTheConditionHolds(t *testing.T) {
 }
 
 func TestPollingReportsTheLastErrorAndPacesSlowChecks(t *testing.T) {
-	Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var f failure
 		checks := 0
 		EventuallySucceeds(&f, time.Second, func() error {

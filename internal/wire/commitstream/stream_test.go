@@ -6,8 +6,8 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -43,7 +43,7 @@ func connect(t *testing.T, l leader, stop chan struct{}) (start func(batch ...by
 }
 
 func TestBatchesStartInOrderAndGetTheirOwnReplies(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := make(leader, 3)
 		start := connect(t, l, nil)
 		first, second, third := start(1), start(2), start(3)
@@ -64,7 +64,7 @@ func TestBatchesStartInOrderAndGetTheirOwnReplies(t *testing.T) {
 
 func TestEndOfTheStreamFailsAllBatches(t *testing.T) {
 	for _, oversized := range []bool{false, true} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			l, stop := make(leader, 1), make(chan struct{})
 			start := connect(t, l, stop)
 			pending := start(1)

@@ -3,12 +3,11 @@ package connlimit
 import (
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 type fakeConn struct {
@@ -39,7 +38,7 @@ func open(conns []*fakeConn) (n int) {
 }
 
 func TestNeverActiveConnectionsAreEvictedFirst(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := New(Limits{All: 100, Strangers: 40}, zap.NewNop())
 		clients, guests := enter(c, 30, "10.0.0.1")
 		for _, g := range guests {
@@ -60,7 +59,7 @@ func TestNeverActiveConnectionsAreEvictedFirst(t *testing.T) {
 }
 
 func TestLongestIdleConnectionsAreEvictedAtLimit(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := New(Limits{All: 64, Strangers: 64}, zap.NewNop())
 		idle, g1 := enter(c, 32, "10.0.0.1")
 		busy, g2 := enter(c, 31, "10.0.0.1")
@@ -139,7 +138,7 @@ func TestListenerTracksAcceptedAndClosedConnections(t *testing.T) {
 }
 
 func TestEvictionsAreLoggedOncePerMinute(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		core, lines := observer.New(zap.InfoLevel)
 		c := New(Limits{All: 10, Strangers: 10}, zap.New(core))
 		for range 90 {

@@ -6,14 +6,14 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/servers"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestTunnelSurvivesIdlePeriodAndDeliversDataDuringShutdown(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		near, in := net.Pipe()
 		out, far := net.Pipe()
 		stopping := make(chan struct{})
@@ -35,7 +35,7 @@ func TestTunnelSurvivesIdlePeriodAndDeliversDataDuringShutdown(t *testing.T) {
 }
 
 func TestTunnelReadFailsWhenRelayNodeStopsResponding(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		near, _ := net.Pipe()
 		if _, err := newConn(near, "").Read(make([]byte, 1)); err == nil {
 			t.Error("read from a silent relay")

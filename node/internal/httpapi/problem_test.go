@@ -7,15 +7,15 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/internal/httpapi"
 )
 
 func TestAllocResponseReportsUncertainOutcomeAndSkippedNumbers(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cluster := clienttest.Start(t, 1)
 		sdk := cluster.Client(t)
 		api := httpapi.New(httpapi.Config{Client: func(context.Context) (*client.Client, error) { return sdk, nil }})

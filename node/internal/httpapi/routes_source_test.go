@@ -93,7 +93,7 @@ func TestHeaderFollowsTheLeader(t *testing.T) {
 }
 
 func TestOtherSetsAreAskedOnDemandAndRemembered(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int32
 		var answer atomic.Pointer[router.Table]
 		s := &RouteSource{

@@ -2,15 +2,15 @@ package httpapi
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestMergeSumsSamplesOfAllNodes(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		record := func(protocol string, bucket int) *TrafficRecorder {
 			s := dispatch.Series{Protocol: protocol}
 			var work Work

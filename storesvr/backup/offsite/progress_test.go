@@ -3,6 +3,7 @@ package offsite
 import (
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -12,7 +13,7 @@ import (
 )
 
 func TestALongUploadLogsItsProgress(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f, err := os.CreateTemp(t.TempDir(), "")
 		testenv.Must(t, err)
 		defer f.Close()

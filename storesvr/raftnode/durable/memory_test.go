@@ -2,15 +2,15 @@ package durable
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 
 func TestClosingMemoryStorageWaitsForScanInProgress(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		st := MemoryStorage()
 		cut := st.Keys.Cut(disk.Filter{}, terms.Key{}, 1)
 		began := time.Now()
@@ -22,7 +22,7 @@ func TestClosingMemoryStorageWaitsForScanInProgress(t *testing.T) {
 }
 
 func TestClosingMemoryStorageDetectsLeakedReadView(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		st := MemoryStorage()
 		st.Keys.Cut(disk.Filter{}, terms.Key{}, 1)
 		defer func() {

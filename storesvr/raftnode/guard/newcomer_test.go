@@ -4,13 +4,12 @@ import (
 	"errors"
 	"math"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 	"go.uber.org/zap"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 type replier struct {
@@ -25,7 +24,7 @@ func (r *replier) DecodePeer(b []byte) raft.ServerAddress {
 }
 
 func TestRecoveringNodeDoesNotVoteUntilCaughtUp(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		in := &replier{c: make(chan raft.RPC)}
 		joined := 0
 		n := NewNewcomer(in, time.Second, zap.NewNop(), func() uint64 { return 7 }, func() error { joined++; return nil }, func(raft.Server) error { return nil })

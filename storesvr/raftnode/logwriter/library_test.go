@@ -109,7 +109,7 @@ type realNode struct {
 }
 
 func onRealNode(t *testing.T, play func(t *testing.T, n *realNode)) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := &realNode{peers: newPeers(), store: raft.NewInmemStore()}
 		n.disk = &hookedLog{LogStore: n.store}
 		cfg, snapshots := raft.DefaultConfig(), raft.NewInmemSnapshotStore()

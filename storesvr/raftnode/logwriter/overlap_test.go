@@ -3,11 +3,10 @@ package logwriter
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 const us = time.Microsecond
@@ -99,7 +98,7 @@ func TestOverlapJudgesTheNearestMajority(t *testing.T) {
 		"overloaded on one machine":  {3, []measured{{distance: 100 * us}, {distance: 100 * us}}, 0, false},
 		"fast disks at the distance": {3, []measured{{distance: 500 * us}, {distance: 500 * us}}, 0, true},
 	} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			w := &Writer{disk: newDisk()}
 			w.overlap.writer = w
 			w.disk.typical.Add(c.leaderWrite)

@@ -70,7 +70,7 @@ func run(t *testing.T, play func(r *rig)) {
 
 // runWithoutBackground is like run, but entries stay pending until another write takes them along.
 func runWithoutBackground(t *testing.T, play func(r *rig)) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := &rig{t: t, disk: &testDisk{InmemStore: raft.NewInmemStore()}, leads: true, members: []raft.Server{{ID: "a"}, {ID: "b"}, {ID: "c"}}}
 		must(t, r.disk.SetUint64([]byte(keyTerm), 3))
 		var err error
@@ -182,17 +182,15 @@ func TestOnlyAnIdleDiskIsTested(t *testing.T) {
 	run(t, func(r *rig) {
 		time.Sleep(probeAfter - time.Second)
 		r.appendWaits(raft.Log{Index: 1})
-		time.Sleep(probeAfter)
-		synctest.Wait()
+		synctest.Sleep(probeAfter)
 		r.expectWrites("1 entries")
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		r.expectWrites("1 entries", "0 entries")
 	})
 }
 
 func TestWriteTimeOfAnIdleDiskIsThatOfItsLastTest(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := newDisk()
 		write := func(took time.Duration) {
 			d.begin()

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // probeByName lets a node behave as its address says.
@@ -64,7 +64,7 @@ func TestSearchDoesNotDependOnTheNumberOfAddresses(t *testing.T) {
 		"the order is the key":  {slices.Concat(nodes("hung", 1), nodes("slow", 1), healthy), "slow-0", time.Second, 7},
 	} {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				a := New(io.Discard, io.Discard)
 				a.Timeout = DefaultTimeout
 				var probes atomic.Int32
@@ -82,7 +82,7 @@ func TestSearchDoesNotDependOnTheNumberOfAddresses(t *testing.T) {
 }
 
 func TestHungNodeCostsACommandOneWait(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := New(io.Discard, io.Discard)
 		a.Timeout = DefaultTimeout
 		addrs := slices.Concat(nodes("hung", 3), nodes("ok", 3))
@@ -97,7 +97,7 @@ func TestHungNodeCostsACommandOneWait(t *testing.T) {
 }
 
 func TestShortTimeoutDoesNotPassOverADistantNode(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := New(io.Discard, io.Discard)
 		a.Timeout = time.Second
 		addrs := slices.Concat(nodes("slow", 1), nodes("ok", 1))
@@ -108,7 +108,7 @@ func TestShortTimeoutDoesNotPassOverADistantNode(t *testing.T) {
 }
 
 func TestLongTimeoutReachesServersThatConnectSlowly(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := New(io.Discard, io.Discard)
 		a.Servers, a.Timeout = nodes("distant", 3), time.Minute
 		ctx, cancel := context.WithTimeout(t.Context(), a.Timeout)
