@@ -1,10 +1,10 @@
 package history
 
 import (
-	"encoding/hex"
 	"fmt"
 	"slices"
 	"strings"
+	"uuid"
 )
 
 // Kind is the type of an operation.
@@ -37,21 +37,16 @@ type RequestID [16]byte
 // IsZero reports whether the request ID is unset.
 func (r RequestID) IsZero() bool { return r == RequestID{} }
 
-func (r RequestID) String() string {
-	h := hex.EncodeToString(r[:])
-	return h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:]
-}
+func (r RequestID) String() string { return uuid.UUID(r).String() }
 
 // MarshalText writes the id as a UUID.
 func (r RequestID) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 
 // UnmarshalText reads a UUID.
 func (r *RequestID) UnmarshalText(b []byte) error {
-	d, err := hex.DecodeString(strings.ReplaceAll(string(b), "-", ""))
-	if err != nil || len(d) != len(r) {
+	if (*uuid.UUID)(r).UnmarshalText(b) != nil {
 		return fmt.Errorf("request id %q is not a UUID", b)
 	}
-	copy(r[:], d)
 	return nil
 }
 

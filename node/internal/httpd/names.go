@@ -32,8 +32,8 @@ const HostRemedy = "add it to http_allowed_hosts or to the node's certificate, o
 // Check returns an error unless the request's Host is allowed.
 func (h Hosts) Check(r *http.Request) error {
 	host := hostname(r.Host)
-	dot := strings.LastIndexByte(host, '.')
-	if dot < 0 || host == hostname(h.Advertised) || net.ParseIP(host) != nil || slices.Contains(reserved, host[dot+1:]) {
+	_, topLevel, dotted := strings.CutLast(host, ".")
+	if !dotted || host == hostname(h.Advertised) || net.ParseIP(host) != nil || slices.Contains(reserved, topLevel) {
 		return nil
 	}
 	for _, allowed := range h.Allowed {

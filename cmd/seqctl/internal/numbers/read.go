@@ -70,15 +70,15 @@ func DiffCommand(a *app.App) *cobra.Command {
 			var lasts []int64
 			for _, arg := range args {
 				// Split at the last equals sign, because a name may contain one.
-				i := strings.LastIndexByte(arg, '=')
-				if i < 0 {
+				key, number, found := strings.CutLast(arg, "=")
+				if !found {
 					return cli.Usagef("%q: want KEY=LAST, like 42=100", arg)
 				}
-				last, err := strconv.ParseInt(arg[i+1:], 10, 64)
+				last, err := strconv.ParseInt(number, 10, 64)
 				if err != nil || last < 0 {
 					return cli.Usagef("%q: LAST must be a whole number from 0, the last that the client has", arg)
 				}
-				texts, lasts = append(texts, arg[:i]), append(lasts, last)
+				texts, lasts = append(texts, key), append(lasts, last)
 			}
 			t := app.NewTable("KEY", ">LAST", ">CURRENT", ">MISSING", "?NOTE")
 			err := a.WithClient(c.Context(), texts, func(ctx context.Context, cl *client.Client, keys []client.Key) error {
