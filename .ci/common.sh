@@ -33,9 +33,7 @@ prepare() {
   unset SEQ_ALL SEQ_LONG
 
   step 'tools'
-  local tools
-  tools=$(.ci/install)
-  PATH=$work/ci:$PATH:/usr/sbin:$tools
+  PATH=$work/ci:$(PATH=$PATH:/usr/sbin .ci/install)
 
   step 'build'
   go build -o "$work/ci/" ./scripts/check-skips

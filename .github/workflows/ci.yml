@@ -28,7 +28,7 @@ jobs:
     outputs:
       parts: ${{ steps.list.outputs.parts }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - id: list
         shell: bash
         env:
@@ -51,11 +51,12 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90 # enough for a run without caches
     container:
-      image: golang:1.26-bookworm
+      # .ci/install adds Node.js 26, Java 25, Maven 3.10 and Python 3.15.
+      image: golang:1.27-bookworm
       # The tests create namespaces and mounts.
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The compatibility checks build the releases.
           fetch-depth: 0
@@ -64,11 +65,12 @@ jobs:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Cache tools and downloads
-        uses: actions/cache@v4
+        uses: actions/cache@v5
         with:
           path: |
             /go/pkg/mod
             ~/.cache/seqsvr-ci/tools
+            ~/.cache/seqsvr-ci/languages
             ~/.cache/seqsvr-ci/npm
           key: tools-${{ hashFiles('.ci/install', '**/go.sum', 'internal/testkit/testenv/npm/package-lock.json') }}
       # A saved cache never changes, so the key has the week: build results follow the code without
@@ -76,13 +78,14 @@ jobs:
       - id: week
         run: echo "week=$(date +%G-%V)" >>"$GITHUB_OUTPUT"
       - name: Cache builds
-        uses: actions/cache@v4
+        uses: actions/cache@v5
         with:
           path: |
             ~/.cache/go-build
             ~/.cache/pip
             ~/.cache/seqsvr-ci/*
             !~/.cache/seqsvr-ci/tools
+            !~/.cache/seqsvr-ci/languages
             !~/.cache/seqsvr-ci/npm
             ~/.npm
             /root/.m2/repository
