@@ -94,7 +94,7 @@ func (s *Server) WatchRoutes(req *seqpb.RoutesRequest, stream seqpb.Seq_WatchRou
 
 // routePush is the work of sending routes on one stream. It waits for as long as necessary, because a
 // refused client would subscribe again. A client that makes calls gets the routes with its replies anyway.
-var routePush = admission.Work{Flow: admission.Flow{Class: admission.Routes}, Keys: 64, Timeout: time.Hour}
+var routePush = admission.Work{Class: admission.Routes, Keys: 64, Timeout: time.Hour}
 
 // awaitPush takes a turn for the CPU even if the node is idle. One change wakes thousands of streams, which
 // would delay Raft heartbeats and lease renewals past their timeouts. A stream holds nothing while it

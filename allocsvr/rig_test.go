@@ -123,8 +123,7 @@ func (n *node) wantFailure(t *testing.T, k terms.Key, code seqpb.Code) *status.F
 }
 
 func failureOf(err error) *status.Failure {
-	var f *status.Failure
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*status.Failure](err); ok {
 		return f
 	}
 	return &status.Failure{}

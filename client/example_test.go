@@ -61,8 +61,7 @@ func ExampleClient_AllocMany() {
 		{Key: client.UID(8), N: 1},
 		{Key: client.UID(9), N: 2},
 	})
-	var partial *client.PartialError
-	if errors.As(err, &partial) {
+	if partial, ok := errors.AsType[*client.PartialError](err); ok {
 		fmt.Println(partial.Failed, "keys failed; their results have an Err, the others are good")
 	} else if err != nil {
 		fmt.Println(err)

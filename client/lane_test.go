@@ -28,8 +28,8 @@ func TestWhenALaneMaySend(t *testing.T) {
 		"exact space":            {queued: 1, inFlight: 1, exact: true, want: now},
 		"distant node":           {lane: lane{last: 5}, queued: 1, inFlight: 1, want: lateAfter},
 	} {
-		l, k := c.lane, &call{permit: permit{timeout: c.timeout}}
-		l.sent, l.queue = sent, slices.Repeat([]*op{{call: k, hasID: c.hasID, attempt: attempt{exact: c.exact}}}, c.queued)
+		l, k := c.lane, &call{timeout: c.timeout}
+		l.sent, l.queue = sent, slices.Repeat([]*op{{call: k, hasID: c.hasID, exact: c.exact}}, c.queued)
 		got := afterReply
 		if at, ok := l.sendAt(&opts, c.inFlight, c.near); ok {
 			got = max(at.Sub(sent), now)

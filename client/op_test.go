@@ -31,7 +31,7 @@ func TestReusedOperationKeepsNoStateFromPreviousCall(t *testing.T) {
 			history: trouble,
 		},
 	} {
-		o := &op{reply: used.reply, attempt: attempt{node: &node{}, set: "s1", epoch: 2, history: used.history}}
+		o := &op{reply: used.reply, node: &node{}, set: "s1", epoch: 2, history: used.history}
 		if err := o.init(table, nil, methodAlloc, 0, &Request{Key: UID(1), N: 1}); err != nil {
 			t.Fatal(err)
 		}

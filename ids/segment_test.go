@@ -102,7 +102,7 @@ func TestSegmentsFailDuringOutageAndRecoverAfterwards(t *testing.T) {
 }
 
 // limited refuses large allocations, like a space with a limit on jumps.
-type limited struct{ issued uint64 }
+type limited struct{ issued atomic.Uint64 }
 
 func (*limited) CountMax() int64 { return 25 }
 
@@ -110,7 +110,7 @@ func (l *limited) Alloc(_ context.Context, _ string, n uint32) (uint64, error) {
 	if int64(n) > l.CountMax() {
 		return 0, ErrInvalid
 	}
-	return atomic.AddUint64(&l.issued, uint64(n)) - uint64(n) + 1, nil
+	return l.issued.Add(uint64(n)) - uint64(n) + 1, nil
 }
 
 func TestSegmentsStayWithinTheLimitOfTheirCounter(t *testing.T) {

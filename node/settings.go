@@ -5,11 +5,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/memory"
 	"github.com/seqsvr/seqsvr/node/config"
-	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -17,17 +15,15 @@ import (
 // storeConfigOf configures a StoreSvr on open listeners; http may be nil.
 func storeConfigOf(c *config.StoreSvr, own *certs.Own, log *zap.Logger, rpc, http net.Listener) StoreConfig {
 	cfg := StoreConfig{
-		Config: storesvr.Config{
-			ID: c.Node, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
-			RPCAddr: c.RPCAdvertise, RaftAddr: c.RaftAdvertise, HTTPAddr: advertised(http, c.HTTPAdvertise),
-			Bootstrap: c.Bootstrap, Sections: c.Sections, Spaces: c.SpaceList,
-			Directory: c.Directory, FreezeTimeout: c.FreezeTimeout, PartKeys: c.PartKeys,
-			LeaseTTL: c.LeaseTTL, RaftTimeout: c.RaftTimeout,
-			SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, Logger: log,
-			StateFile: disk.Options{HardKeys: memory.DirtyKeys(c.StoreMemoryMB)}, RequestIDs: memory.RequestIDs(c.StoreMemoryMB),
-			Certs: own, FoundClosed: c.FoundClosed,
-			BackupDir: c.BackupDir, BackupURL: c.BackupURL, BackupEvery: c.BackupEvery, BackupKeep: c.BackupKeep,
-		},
+		ID: c.Node, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
+		RPCAddr: c.RPCAdvertise, RaftAddr: c.RaftAdvertise, HTTPAddr: advertised(http, c.HTTPAdvertise),
+		Bootstrap: c.Bootstrap, Sections: c.Sections, Spaces: c.SpaceList,
+		Directory: c.Directory, FreezeTimeout: c.FreezeTimeout, PartKeys: c.PartKeys,
+		LeaseTTL: c.LeaseTTL, RaftTimeout: c.RaftTimeout,
+		SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, Logger: log,
+		StateFile: disk.Options{HardKeys: memory.DirtyKeys(c.StoreMemoryMB)}, RequestIDs: memory.RequestIDs(c.StoreMemoryMB),
+		Certs: own, FoundClosed: c.FoundClosed,
+		BackupDir: c.BackupDir, BackupURL: c.BackupURL, BackupEvery: c.BackupEvery, BackupKeep: c.BackupKeep,
 		Dir: c.Data, RaftListen: c.RaftListen, RPC: rpc, HTTP: http,
 		MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts, LogDelay: c.TestLogDelay,
 	}
@@ -42,17 +38,15 @@ func storeConfigOf(c *config.StoreSvr, own *certs.Own, log *zap.Logger, rpc, htt
 func AllocConfigOf(c *config.AllocSvr, own *certs.Own, log *zap.Logger, rpc, redis, http, admin net.Listener) AllocConfig {
 	steps, nameSteps := c.Steps.Rules()
 	return AllocConfig{
-		Config: allocsvr.Config{
-			Node: c.Node, Cluster: c.Cluster,
-			Addr:      advertised(rpc, c.RPCAdvertise),
-			RedisAddr: advertised(redis, c.RedisAdvertise),
-			HTTPAddr:  advertised(http, c.HTTPAdvertise),
-			Stores:    c.Stores, ArenaPath: c.Arena, ArenaMaxBytes: int64(c.ArenaMaxMB) << 20, DataDir: c.Data,
-			IdleAfter: negativeIfZero(c.IdleAfter), ArenaHighWater: negativeIfZero(c.ArenaHighWater), ArenaHugePages: c.ArenaHugePages,
-			Steps: steps, NameSteps: nameSteps, Spaces: c.SpaceSettings, Window: c.Requests.Window, WindowEntriesMax: c.Requests.EntriesMax,
-			MaxN: c.MaxN, MaxBatchKeys: c.MaxBatchKeys, MaxInFlight: c.MaxInFlight, MaxWatchedKeys: c.MaxWatchedKeys,
-			StopLinger: c.StopLinger, StopTimeout: c.StopTimeout, Logger: log,
-		},
+		Node: c.Node, Cluster: c.Cluster,
+		Addr:      advertised(rpc, c.RPCAdvertise),
+		RedisAddr: advertised(redis, c.RedisAdvertise),
+		HTTPAddr:  advertised(http, c.HTTPAdvertise),
+		Stores:    c.Stores, ArenaPath: c.Arena, ArenaMaxBytes: int64(c.ArenaMaxMB) << 20, DataDir: c.Data,
+		IdleAfter: negativeIfZero(c.IdleAfter), ArenaHighWater: negativeIfZero(c.ArenaHighWater), ArenaHugePages: c.ArenaHugePages,
+		Steps: steps, NameSteps: nameSteps, Spaces: c.SpaceSettings, Window: c.Requests.Window, WindowEntriesMax: c.Requests.EntriesMax,
+		MaxN: c.MaxN, MaxBatchKeys: c.MaxBatchKeys, MaxInFlight: c.MaxInFlight, MaxWatchedKeys: c.MaxWatchedKeys,
+		StopLinger: c.StopLinger, StopTimeout: c.StopTimeout, Logger: log,
 		RPC: rpc, Redis: redis, HTTP: http, Admin: admin, AdminAddr: advertised(admin, c.AdminAdvertise), Certs: own,
 		AdminOnRPC: c.AdminOnRPC, RedisPassword: c.RedisPassword, MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts,
 		RedisDatabases: c.RedisDatabases, RedisIgnoreLifetimes: c.RedisIgnoreLifetimes,

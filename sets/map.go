@@ -74,7 +74,7 @@ func uncovered(sorted []Entry, spaces []terms.Space) []Entry {
 				break
 			}
 			if e.Lo > next {
-				out = append(out, Entry{Range: Range{Space: s.ID, Lo: next, Last: min(e.Lo-1, whole.Last)}})
+				out = append(out, Entry{Space: s.ID, Lo: next, Last: min(e.Lo-1, whole.Last)})
 			}
 			if e.Last >= whole.Last {
 				full = true
@@ -83,7 +83,7 @@ func uncovered(sorted []Entry, spaces []terms.Space) []Entry {
 			}
 		}
 		if !full && next <= whole.Last {
-			out = append(out, Entry{Range: Range{Space: s.ID, Lo: next, Last: whole.Last}})
+			out = append(out, Entry{Space: s.ID, Lo: next, Last: whole.Last})
 		}
 	}
 	return out

@@ -77,7 +77,7 @@ func TestSingleSetMapOwnsAllPositions(t *testing.T) {
 var namesWhole = Entry{Range: Whole(testSpaces[1]), Set: "a"}
 
 func uids(lo, last terms.Position, set string) Entry {
-	return Entry{Range: Range{Space: 1, Lo: lo, Last: last}, Set: set}
+	return Entry{Space: 1, Lo: lo, Last: last, Set: set}
 }
 
 func TestMapValidationErrorIdentifiesInvalidEntries(t *testing.T) {
@@ -108,7 +108,7 @@ func TestMapValidationErrorIdentifiesInvalidEntries(t *testing.T) {
 		},
 		"unknown set":       {Map{Sets: sets, Entries: []Entry{uids(0, 9999, "c"), namesWhole}}, "uid:0-10000=c names an unknown set"},
 		"outside the space": {Map{Sets: sets, Entries: []Entry{uids(0, 10000, "a"), namesWhole}}, `uid:0-10001 reaches outside space "uid", which is uid:0-10000`},
-		"unknown space":     {Map{Sets: sets, Entries: []Entry{uids(0, 9999, "a"), namesWhole, {Range: Range{Space: 7}, Set: "a"}}}, "7:0-1 belongs to an unknown space"},
+		"unknown space":     {Map{Sets: sets, Entries: []Entry{uids(0, 9999, "a"), namesWhole, {Space: 7, Set: "a"}}}, "7:0-1 belongs to an unknown space"},
 		"unsorted entries":  {Map{Sets: sets, Entries: []Entry{uids(500, 9999, "b"), uids(0, 499, "a"), namesWhole}}, "not sorted: uid:500-10000=b before uid:0-500=a"},
 		"unsorted sets":     {Map{Sets: []string{"b", "a"}, Entries: []Entry{uids(0, 9999, "a"), namesWhole}}, `not sorted: "b" before "a"`},
 		"a set twice":       {Map{Sets: []string{"a", "a"}, Entries: []Entry{uids(0, 9999, "a"), namesWhole}}, `set "a" is listed twice`},

@@ -20,7 +20,7 @@ import (
 type uidStore struct{ stored, owned, scans atomic.Uint64 }
 
 func (s *uidStore) Read(f func(*state.State)) error {
-	f(&state.State{Meta: state.Meta{Ranges: []sets.Range{{Space: 1, Last: terms.Position(s.owned.Load())}}}})
+	f(&state.State{Ranges: []sets.Range{{Space: 1, Last: terms.Position(s.owned.Load())}}})
 	return nil
 }
 

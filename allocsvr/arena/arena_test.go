@@ -308,14 +308,11 @@ func TestLockStaysExclusiveWhileFileIsRemoved(t *testing.T) {
 		holder int
 	)
 	for g := range 4 {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+		wg.Go(func() {
 			for i := range 200 {
 				r := region.NewFile(path, 1<<20)
 				if err := r.Lock(); err != nil {
-					var inUse *region.InUseError
-					if !errors.As(err, &inUse) {
+					if _, ok := errors.AsType[*region.InUseError](err); !ok {
 						t.Error(err)
 						return
 					}
@@ -333,7 +330,7 @@ func TestLockStaysExclusiveWhileFileIsRemoved(t *testing.T) {
 					t.Error(err)
 				}
 			}
-		}()
+		})
 	}
 	wg.Wait()
 }

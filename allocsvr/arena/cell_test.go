@@ -140,8 +140,7 @@ func TestUsingCorruptCounterPanics(t *testing.T) {
 		func() {
 			defer func() {
 				err, _ := recover().(error)
-				var ce *CorruptCellError
-				if !errors.As(err, &ce) {
+				if _, ok := errors.AsType[*CorruptCellError](err); !ok {
 					t.Errorf("%s: got %v", what, err)
 				}
 			}()

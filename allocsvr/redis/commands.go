@@ -228,7 +228,7 @@ func (c *client) denied(r access.Rule) rejection {
 	if err == nil {
 		return rejection{}
 	}
-	if denied := (*access.DeniedError)(nil); errors.As(err, &denied) && denied.NeedsLogin {
+	if denied, ok := errors.AsType[*access.DeniedError](err); ok && denied.NeedsLogin {
 		return noAuth
 	}
 	return rejection{reason: noPerm + err.Error(), unauthorized: true}

@@ -21,7 +21,7 @@ import (
 func records(n int) []Entry {
 	out := make([]Entry, n)
 	for i := range out {
-		out[i] = Entry{Digest: Digest{A: (uint64(i) + 1) * 0x9E3779B97F4A7C15, B: 7}, First: terms.Seq(i + 1), Count: 1, At: 1_000}
+		out[i] = Entry{A: (uint64(i) + 1) * 0x9E3779B97F4A7C15, B: 7, First: terms.Seq(i + 1), Count: 1, At: 1_000}
 	}
 	return out
 }
@@ -266,8 +266,7 @@ func (n *network) TakeWindow(ctx context.Context, q *seqpb.TakeWindowRequest) (*
 	}
 	if n.inject != nil {
 		err := n.inject(call)
-		var refused *refusedError
-		if errors.As(err, &refused) {
+		if refused, ok := errors.AsType[*refusedError](err); ok {
 			return &seqpb.TakeWindowReply{Refusal: refused.r}, nil
 		}
 		if err != nil {
@@ -312,7 +311,7 @@ func carry(t *testing.T, n *network, each int) (released []terms.Section, arrive
 			t.Fatal(err)
 		}
 		a.CloseSection(no)
-		items = append(items, Item{Section: no, Target: Target{Epoch: 5, To: 2, Addr: "b1:1"}, Then: func() {
+		items = append(items, Item{Section: no, Epoch: 5, To: 2, Addr: "b1:1", Then: func() {
 			mu.Lock()
 			defer mu.Unlock()
 			if released = append(released, no); len(released) == 4 {

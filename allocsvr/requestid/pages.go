@@ -61,8 +61,7 @@ func (t *Window) page(s *section, space terms.SpaceID) (*arena.Page, error) {
 	var full error
 	if t.sparePages() > 0 {
 		mem, err := t.records.Take(s.no)
-		var fe *region.FullError
-		if err == nil || !errors.As(err, &fe) {
+		if _, isFull := errors.AsType[*region.FullError](err); !isFull {
 			return mem, err
 		}
 		full = err

@@ -31,7 +31,7 @@ func redisReply(t *testing.T, addr string, db int, command string) string {
 	c := redis.NewClient(&redis.Options{Addr: addr, DB: db, ReadTimeout: time.Minute})
 	defer c.Close()
 	var args []any
-	for _, arg := range strings.Fields(command) {
+	for arg := range strings.FieldsSeq(command) {
 		args = append(args, arg)
 	}
 	reply, err := c.Do(t.Context(), args...).Result()

@@ -13,7 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
-	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
@@ -90,7 +89,7 @@ func TestRecoveryAcceptsTheRecordOfAFinishedMigration(t *testing.T) {
 				m.In = state.Incomings{1: {Move: 1, Part: 1, Phase: c.in}}
 			}
 			r := &recovering{Combined: &config.Combined{}}
-			err = r.checkCluster(t.Context(), io.Discard, &recovery.Plan{Base: &recovery.Copy{Summary: backup.Summary{Meta: m}}})
+			err = r.checkCluster(t.Context(), io.Discard, &recovery.Plan{Base: &recovery.Copy{Meta: m}})
 			if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}

@@ -64,7 +64,7 @@ func (r *recovering) addOwnData(ctx context.Context, survey *recovery.Survey, q 
 	}
 	path := filepath.Join(dir, salvageFile)
 	err := backup.File(path, func(w io.Writer) error { return backup.WriteFromDir(w, dir, dir) })
-	if missing := (*format.MissingError)(nil); errors.As(err, &missing) && missing.Path == dir {
+	if missing, ok := errors.AsType[*format.MissingError](err); ok && missing.Path == dir {
 		return err // The node has run, but has never received any data.
 	}
 	var own *recovery.Copy

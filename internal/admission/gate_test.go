@@ -41,7 +41,7 @@ func simulate(t *testing.T, run func(*testing.T, *service)) {
 }
 
 func calls(user string, timeout time.Duration) Work {
-	return Work{Flow: Flow{User: user}, Keys: callKeys, Timeout: timeout}
+	return Work{User: user, Keys: callKeys, Timeout: timeout}
 }
 
 func (s *service) change(f func()) {
@@ -216,7 +216,7 @@ func TestClassesShareByPriorityAndNoneStarves(t *testing.T) {
 	var q queue
 	for range 1000 {
 		for _, c := range []Class{Routes, Read, Allocation} {
-			q.add(time.Time{}, Work{Flow: Flow{Class: c}, Keys: 1})
+			q.add(time.Time{}, Work{Class: c, Keys: 1})
 		}
 	}
 	var admitted [3]int
@@ -233,9 +233,9 @@ func TestUsersShareEquallyHoweverManyFlowsTheyHave(t *testing.T) {
 	var q queue
 	for range 1000 {
 		for _, group := range []string{"a", "b", "c", "d"} {
-			q.add(time.Time{}, Work{Flow: Flow{User: "many", Group: group}, Keys: 1})
+			q.add(time.Time{}, Work{User: "many", Group: group, Keys: 1})
 		}
-		q.add(time.Time{}, Work{Flow: Flow{User: "one"}, Keys: 1})
+		q.add(time.Time{}, Work{User: "one", Keys: 1})
 	}
 	admitted := map[string]int{}
 	for range 400 {
@@ -374,7 +374,7 @@ func TestLightFlowsPassASurgeWithinABound(t *testing.T) {
 			g.Take(100)
 		}
 		enters := func(user string, keys int, timeout time.Duration) bool {
-			_, err := g.Wait(t.Context(), Work{Flow: Flow{User: user}, Keys: keys, Timeout: timeout})
+			_, err := g.Wait(t.Context(), Work{User: user, Keys: keys, Timeout: timeout})
 			return err == nil
 		}
 		go enters("surge", 100, time.Hour)

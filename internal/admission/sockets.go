@@ -49,7 +49,7 @@ func (s *socket) SetUser(name string) {
 }
 
 // Refused makes a storm visible whose connections evict each other before they reach any queue.
-func (s *socket) Refused() { s.node.CountRefusal(Work{Flow: Flow{Class: Handshake}, Keys: 1}) }
+func (s *socket) Refused() { s.node.CountRefusal(Work{Class: Handshake, Keys: 1}) }
 
 func (s *socket) MustWait() bool {
 	if s.reads < freeReads {
@@ -66,7 +66,7 @@ func (s *socket) Wait() {
 	n, began := s.node, time.Now()
 	n.slowDown() // Even without a queue: MustWait has found the CPU short.
 	user, _ := s.user.Load().(string)
-	work := Work{Flow: Flow{Class: unread, User: cmp.Or(user, access.Anonymous)}, Timeout: socketWaitMax}
+	work := Work{Class: unread, User: cmp.Or(user, access.Anonymous), Timeout: socketWaitMax}
 	// A connection that gets no turn reads anyway. Its requests must then queue where their deadlines are known.
 	_ = n.sockets.pace(context.Background(), work, func() time.Duration {
 		if n.lag.read() > lagTolerated && time.Since(began) < socketWaitMax/2 {

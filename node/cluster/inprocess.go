@@ -13,7 +13,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -228,11 +227,9 @@ func closeListeners(lns []net.Listener) {
 func (c *Cluster) startStore(m *member[*node.Store], ln net.Listener, peers []state.StoreNode, directory []string) error {
 	o := &c.opts
 	cfg := node.StoreConfig{
-		Config: storesvr.Config{
-			ID: m.id, Cluster: o.Name, Set: m.set, Directory: directory, RPCAddr: m.rpcAddr, RaftAddr: m.id, Resolve: c.book.resolve,
-			Peers: peers, Bootstrap: true, PeersAreAll: true, Sections: o.Sections, Spaces: o.Spaces,
-			LeaseTTL: o.LeaseTTL, RaftTimeout: o.RaftTimeout, Logger: o.Logger,
-		},
+		ID: m.id, Cluster: o.Name, Set: m.set, Directory: directory, RPCAddr: m.rpcAddr, RaftAddr: m.id, Resolve: c.book.resolve,
+		Peers: peers, Bootstrap: true, PeersAreAll: true, Sections: o.Sections, Spaces: o.Spaces,
+		LeaseTTL: o.LeaseTTL, RaftTimeout: o.RaftTimeout, Logger: o.Logger,
 		Dir: filepath.Join(o.Dir, m.id), RPC: ln, RaftListen: c.info.addr(m.id + "/raft"),
 		OnRaft: func(a net.Addr) {
 			c.book.set(m.id, a.String())
@@ -294,11 +291,9 @@ func (c *Cluster) startAlloc(m *member[*node.Alloc], redis, http string) (err er
 		}
 	}
 	cfg := node.AllocConfig{
-		Config: allocsvr.Config{
-			Node: m.id, Cluster: o.Name, Addr: reachable(lns[0]), RedisAddr: reachable(lns[1]), HTTPAddr: reachable(lns[2]),
-			Stores: c.storeAddrs(m.set), ArenaPath: o.ArenaPath(m.id), DataDir: filepath.Join(o.Dir, m.id),
-			Steps: o.Steps, NameSteps: o.NameSteps, StopLinger: o.StopLinger, Logger: o.Logger,
-		},
+		Node: m.id, Cluster: o.Name, Addr: reachable(lns[0]), RedisAddr: reachable(lns[1]), HTTPAddr: reachable(lns[2]),
+		Stores: c.storeAddrs(m.set), ArenaPath: o.ArenaPath(m.id), DataDir: filepath.Join(o.Dir, m.id),
+		Steps: o.Steps, NameSteps: o.NameSteps, StopLinger: o.StopLinger, Logger: o.Logger,
 		RPC: lns[0], Redis: lns[1], HTTP: lns[2], Neighbours: c.neighbours,
 	}
 	if c.faults != nil {

@@ -198,7 +198,7 @@ func set(f *pflag.Flag, values []string) error {
 
 func splitList(s string) []string {
 	values := []string{}
-	for _, v := range strings.Split(s, ",") {
+	for v := range strings.SplitSeq(s, ",") {
 		if v = strings.TrimSpace(v); v != "" {
 			values = append(values, v)
 		}

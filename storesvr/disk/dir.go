@@ -254,8 +254,7 @@ func (d *Dir) checkStateIdentity(meta *state.Meta) error {
 	found := Identity{Cluster: meta.Genesis.Cluster, Set: meta.Genesis.Set, Node: d.identity.Node,
 		ClusterID: meta.Genesis.ClusterID, BootstrapID: meta.Genesis.BootstrapID}
 	err := found.Check(d.Path, d.identity)
-	var re *format.RefusedError
-	if errors.As(err, &re) {
+	if re, ok := errors.AsType[*format.RefusedError](err); ok {
 		re.Path = filepath.Join(d.Path, format.StateFile)
 		re.Remedy = "it belongs to another node's directory: " + format.RemedyWipe
 	}

@@ -40,7 +40,7 @@ func FuzzSnapshot(f *testing.F) {
 	f.Add(b.Bytes())
 	f.Add([]byte(snapshots.SnapshotMagic))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		c := &collector{mapSource: mapSource{keys: state.NewMapKeys()}}
+		c := &collector{keys: state.NewMapKeys()}
 		_, err := snapshots.Read(bytes.NewReader(in), c)
 		if err == nil != c.finished {
 			t.Fatalf("finished %v, %v", c.finished, err)

@@ -105,8 +105,7 @@ func buildState(path string, r io.Reader, check func(uint64, *state.Meta) error)
 	if cerr := db.Close(); err == nil {
 		err = cerr
 	}
-	var se *format.SnapshotError
-	if err != nil && !errors.As(err, &se) {
+	if _, inSnapshot := errors.AsType[*format.SnapshotError](err); err != nil && !inSnapshot {
 		err = format.BoltError(path, "restore", err)
 	}
 	return sum, err

@@ -440,8 +440,7 @@ func TestRestoreOfBadSnapshotKeepsOldState(t *testing.T) {
 	refuse := func(what string, bad []byte) {
 		t.Helper()
 		_, err := s.Restore(bytes.NewReader(bad), nil)
-		var se *format.SnapshotError
-		if !errors.As(err, &se) {
+		if _, ok := errors.AsType[*format.SnapshotError](err); !ok {
 			t.Fatalf("%s: %v, want a SnapshotError", what, err)
 		}
 	}

@@ -439,7 +439,7 @@ func validReason(reason string) string {
 }
 
 func isPermanent(err error) bool {
-	if refused := (*refusedError)(nil); errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*refusedError](err); ok {
 		return slices.Contains([]state.Refusal{state.RefusedThawed, state.RefusedRange, state.RefusedInvalid, state.RefusedOldPart}, refused.refusal)
 	}
 	return errors.As(err, new(*DifferError))

@@ -12,7 +12,7 @@ import (
 // would block closing the file, and the process would never exit.
 func TestReplicaComparisonDuringShutdownDoesNotBlockClosingStorage(t *testing.T) {
 	st := durable.MemoryStorage()
-	g := &Group{calls: calls{leaving: make(chan struct{}), failure: notify.NewFailure()}, fsm: &fsm{keys: st.Keys}}
+	g := &Group{leaving: make(chan struct{}), failure: notify.NewFailure(), fsm: &fsm{keys: st.Keys}}
 	c := newComparison(g)
 	close(g.leaving)
 	c.run()

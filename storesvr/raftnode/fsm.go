@@ -419,8 +419,7 @@ func (f *fsm) checkGenesis(what string, g *state.Genesis) error {
 		want.ClusterID = id.ClusterID
 	}
 	err := found.Check("", want)
-	var re *format.RefusedError
-	if errors.As(err, &re) {
+	if re, ok := errors.AsType[*format.RefusedError](err); ok {
 		re.Path = what + " that the leader sends"
 		re.Remedy = "the leader belongs to another cluster; keep this node's directory, and decide which of the two " +
 			"clusters to keep"

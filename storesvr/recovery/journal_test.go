@@ -29,7 +29,7 @@ func TestJournalListsOnlyRestoresMadeAfterTheBackup(t *testing.T) {
 	if err := j.Write(); err != nil {
 		t.Fatal(err)
 	}
-	file := backup.Summary{Heading: backup.Heading{Made: time.UnixMilli(100_000)}, Meta: &state.Meta{}}
+	file := backup.Summary{Made: time.UnixMilli(100_000), Meta: &state.Meta{}}
 	file.Meta.Genesis.Cluster, file.Meta.Recovery.Restores = "chat", []int64{99_000}
 	for _, paths := range [][]string{paths, paths[1:]} {
 		j, err := ReadJournal(paths)

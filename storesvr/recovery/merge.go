@@ -66,7 +66,7 @@ type merger struct {
 }
 
 func newMerger(settings *state.Meta, all []*Copy) *merger {
-	m := &merger{Merged: Merged{Shares: make([]Share, len(all))}, fence: settings.CutoverFence()}
+	m := &merger{Shares: make([]Share, len(all)), fence: settings.CutoverFence()}
 	m.mergeMeta(settings, all)
 	return m
 }

@@ -214,7 +214,7 @@ func TestUIDAboveTheTargetsLargestIsRefusedBeforeTheRestore(t *testing.T) {
 func TestRecoveryRefusesANewerClusterVersion(t *testing.T) {
 	s := backuptest.New("prod", "a")
 	s.Version = state.MaxVersion + 1
-	all := []*Copy{{Name: "newer", Origin: Named, Summary: backup.Summary{Heading: backup.Heading{Set: "s1", Made: start}, Meta: &s.Meta}}}
+	all := []*Copy{{Name: "newer", Origin: Named, Set: "s1", Made: start, Meta: &s.Meta}}
 	if _, err := Decide(all, Request{Cluster: "prod", Recover: "s1"}); !strings.Contains(fmt.Sprint(err), "has cluster version") {
 		t.Error(err)
 	}
@@ -254,7 +254,7 @@ func TestFolderDoesNotYieldToAClusterThatRestartedEmpty(t *testing.T) {
 
 func TestNodesDataDoesNotStandInForAFolderOfAnotherName(t *testing.T) {
 	head := func(cluster string, origin Origin) *Copy {
-		return &Copy{Name: cluster, Origin: origin, Summary: backup.Summary{Heading: backup.Heading{Set: "s1", Made: start}, Meta: &backuptest.New(cluster, cluster).Meta}}
+		return &Copy{Name: cluster, Origin: origin, Set: "s1", Made: start, Meta: &backuptest.New(cluster, cluster).Meta}
 	}
 	_, err := Decide([]*Copy{head("shop", OwnData), head("forum", InFolder)}, Request{Cluster: "shop", ClusterID: "shop", Recover: "s1"})
 	if !strings.Contains(fmt.Sprint(err), "but one of cluster forum") {

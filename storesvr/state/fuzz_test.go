@@ -21,8 +21,7 @@ func fuzzDecoder[T any](f *testing.F, enc func([]byte, T) []byte, dec func([]byt
 	f.Fuzz(func(t *testing.T, b []byte) {
 		v, err := dec(b)
 		if err != nil {
-			var ce *pack.Error
-			if !errors.As(err, &ce) {
+			if _, ok := errors.AsType[*pack.Error](err); !ok {
 				t.Fatalf("error %T is not a *pack.Error", err)
 			}
 			return

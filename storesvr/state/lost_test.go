@@ -9,7 +9,7 @@ import (
 )
 
 func TestListOfLostNodesIsUpdatedAndLimitedInSize(t *testing.T) {
-	s := &State{Meta: Meta{Sessions: map[terms.SessionID]*SessionState{}}}
+	s := &State{Sessions: map[terms.SessionID]*SessionState{}}
 	join := func(node string) Expire {
 		Register{Node: node, Addr: "h:1"}.apply(s, 1, &Reply{})
 		return Expire{Session: s.NextSession, Incarnation: 1}

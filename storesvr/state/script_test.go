@@ -133,7 +133,7 @@ func uid(n uint64) terms.Key { return terms.Key{Space: 1, Hi: n} }
 // assignments parses script lines of the form "SECTION to SESSION".
 func assignments(t *testing.T, d *datadriven.TestData) []Assignment {
 	var as []Assignment
-	for _, line := range strings.Split(strings.TrimSpace(d.Input), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(d.Input), "\n") {
 		var a Assignment
 		if _, err := fmt.Sscanf(line, "%d to %d", &a.Section, &a.To); err != nil {
 			d.Fatalf(t, "assignment %q: %v", line, err)
@@ -159,7 +159,7 @@ func keysArg(t *testing.T, d *datadriven.TestData) []terms.Key {
 
 func ops(t *testing.T, d *datadriven.TestData) []Op {
 	var ops []Op
-	for _, line := range strings.Split(strings.TrimSpace(d.Input), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(d.Input), "\n") {
 		f := strings.Fields(line)
 		num := func(name string) uint64 {
 			for _, w := range f[2:] {

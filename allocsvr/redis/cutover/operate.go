@@ -213,7 +213,7 @@ func (m *Marks) Others(ctx context.Context) ([]Other, error) {
 	others := []Other{}
 	for line := range strings.Lines(list) {
 		f := map[string]string{}
-		for _, field := range strings.Fields(line) {
+		for field := range strings.FieldsSeq(line) {
 			k, v, _ := strings.Cut(field, "=")
 			f[k] = v
 		}

@@ -147,7 +147,7 @@ func (c *config) checkServers() error {
 		}
 	}
 	c.servers = nil
-	for _, s := range strings.Split(c.server, ",") {
+	for s := range strings.SplitSeq(c.server, ",") {
 		s = strings.TrimSpace(s)
 		if _, port, err := net.SplitHostPort(s); err != nil || port == "" {
 			return cli.Usagef("--server %q: want HOST:PORT[,HOST:PORT…]", s)

@@ -153,7 +153,7 @@ func TestJSONReportContainsAllRequiredFields(t *testing.T) {
 	if err := (&reportJSON{}).print(&out, "json"); err != nil {
 		t.Fatal(err)
 	}
-	for _, f := range strings.Fields("target mode callers batch keys seconds allocations per_second errors latency_us p50 p90 p99 p99_9 max verified") {
+	for f := range strings.FieldsSeq("target mode callers batch keys seconds allocations per_second errors latency_us p50 p90 p99 p99_9 max verified") {
 		if !strings.Contains(out.String(), fmt.Sprintf("%q:", f)) {
 			t.Errorf("no %s in %s", f, out.String())
 		}

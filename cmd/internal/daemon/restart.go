@@ -206,7 +206,7 @@ type inherited map[string][]*os.File
 
 func inherit() inherited {
 	in := inherited{}
-	for _, s := range strings.Fields(os.Getenv(socketsVariable)) {
+	for s := range strings.FieldsSeq(os.Getenv(socketsVariable)) {
 		no, asked, _ := strings.Cut(s, "=")
 		if fd, err := strconv.Atoi(no); err == nil {
 			in[asked] = append(in[asked], os.NewFile(uintptr(fd), asked))

@@ -46,7 +46,7 @@ func StartBucket(t testing.TB) (addr string) {
 		"-volume.minFreeSpace=0", "-s3", "-s3.config=" + config, "-s3.port=" + portOf(addr), "-s3.port.iceberg=0",
 		"-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock",
 	}
-	for _, flag := range strings.Fields("master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc") {
+	for flag := range strings.FieldsSeq("master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc") {
 		args = append(args, "-"+flag+"="+portOf(testenv.FreeAddr(t)))
 	}
 	var log bytes.Buffer

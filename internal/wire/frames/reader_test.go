@@ -138,8 +138,7 @@ func FuzzReader(f *testing.F) {
 		var again []byte
 		for {
 			h, body, err := r.Next()
-			var refused *RefusedError
-			if errors.As(err, &refused) {
+			if _, ok := errors.AsType[*RefusedError](err); ok {
 				return
 			}
 			if err != nil {

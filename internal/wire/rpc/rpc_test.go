@@ -208,8 +208,7 @@ func (c framesCaller) Alloc(ctx context.Context, q *seqpb.AllocRequest) (rep *se
 		return rep, nil
 	}
 	e := &Error{Method: "Alloc", Addr: c.addr, Code: status.CodeOf(err), Text: err.Error(), err: errors.Join(err, ctx.Err())}
-	var refused *status.Failure
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*status.Failure](err); ok {
 		e.Answered, e.Text = true, refused.Message
 	}
 	var unsent *status.NotSent

@@ -72,7 +72,7 @@ func problemOf(err error) *problem {
 			p.Detail = e.Detail()
 		}
 		p.Kind, p.Remedy, p.Status = kindText(kind), kind.Remedy(), httpStatus(kind)
-		if denied := (*access.DeniedError)(nil); errors.As(err, &denied) {
+		if _, denied := errors.AsType[*access.DeniedError](err); denied {
 			p.Status = httpd.StatusOf(err)
 		}
 		p.MayHaveAllocated = kind == client.KindUnknownResult

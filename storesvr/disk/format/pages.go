@@ -39,7 +39,7 @@ func ReadPages(path string, visit visitor) error {
 	p.visit = visit
 	return Guard(path, "its pages cannot be read", func() error {
 		err := p.read(header)
-		if bad := (*badPageError)(nil); errors.As(err, &bad) {
+		if _, bad := errors.AsType[*badPageError](err); bad {
 			return &CorruptError{Path: path, What: "its page tree", Err: err}
 		}
 		return err

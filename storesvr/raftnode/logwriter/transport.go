@@ -95,7 +95,7 @@ func (t *Transport) refusePreVote(rpc raft.RPC) bool {
 	if !ok || !t.writer.voting.Load() {
 		return false
 	}
-	rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: q.ProtocolVersion}, Term: q.Term}, nil)
+	rpc.Respond(&raft.RequestPreVoteResponse{ProtocolVersion: q.ProtocolVersion, Term: q.Term}, nil)
 	return true
 }
 

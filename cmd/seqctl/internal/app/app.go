@@ -107,7 +107,7 @@ func (a *App) Check() error {
 		return err
 	}
 	a.Servers = nil
-	for _, s := range strings.Split(a.Server, ",") {
+	for s := range strings.SplitSeq(a.Server, ",") {
 		if s = strings.TrimSpace(s); s == "" {
 			continue
 		}
