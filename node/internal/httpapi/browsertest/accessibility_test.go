@@ -5,9 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/cdproto/input"
-	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 )
 
@@ -21,16 +19,14 @@ const audit = `axe.run(document, {resultTypes: ["violations"]}).then(r => r.viol
 
 func (p page) checkAccessibility(state string) {
 	p.Helper()
-	var found string
-	p.do(chromedp.Evaluate(audit, &found, func(q *runtime.EvaluateParams) *runtime.EvaluateParams { return q.WithAwaitPromise(true) }))
-	if found != "" {
+	if found := p.get(chromedp.Evaluate[string](audit, chromedp.EvalAwaitPromise)); found != "" {
 		p.Errorf("%s:\n%s", state, found)
 	}
 }
 
 func (p page) run(script string) {
 	p.Helper()
-	p.do(chromedp.Evaluate(script+";0", nil))
+	p.do(chromedp.Evaluate[chromedp.Void](script + ";0"))
 }
 
 // noQuorum is a script that fakes a status in which only one store is reachable and the leases have
@@ -55,14 +51,12 @@ func TestConsoleHasNoSeriousAccessibilityViolations(t *testing.T) {
 		width  int64
 	}{{"light", 1280}, {"dark", 390}} {
 		t.Run(look.scheme, func(t *testing.T) {
-			as := []chromedp.Action{
-				chromedp.EmulateViewport(look.width, 800),
-				emulation.SetEmulatedMedia().WithFeatures([]*emulation.MediaFeature{
-					{Name: "prefers-color-scheme", Value: look.scheme}, {Name: "prefers-reduced-motion", Value: "reduce"},
-				}),
+			emulate := func(p page) {
+				p.do(chromedp.EmulateViewport(look.width, 800))
+				p.prefers(look.scheme, true)
 			}
 			p := open(t, "#try")
-			p.do(as...)
+			emulate(p)
 			p.run(axe)
 			p.sees("#service", "serves")
 			p.click("#phone0 form button")
@@ -87,7 +81,7 @@ func TestConsoleHasNoSeriousAccessibilityViolations(t *testing.T) {
 			p.checkAccessibility("a stale key")
 
 			p = open(t, "#overview", noQuorum)
-			p.do(as...)
+			emulate(p)
 			p.run(axe)
 			p.sees("#verdict", "not served")
 			p.sees("#problems", "has no leader")
@@ -111,7 +105,8 @@ func TestConsoleIsUsableByKeyboard(t *testing.T) {
 	p := open(t, "#overview")
 	p.sees(`[data-alloc="a2"]`, "Drain")
 	// Avoid chromedp.KeyEvent, which could also type the "/" shortcut into the search field.
-	p.do(input.DispatchKeyEvent(input.KeyDown).WithKey("/").WithText("/"), input.DispatchKeyEvent(input.KeyUp).WithKey("/"))
+	p.call(input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyDown, Key: "/", Text: "/"})
+	p.call(input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyUp, Key: "/"})
 	p.do(chromedp.WaitReady("#q:focus"), chromedp.KeyEvent("conv tabbed\r"))
 	p.sees("#record", "conv tabbed")
 	p.run(`location.hash = "#overview"`)
@@ -122,11 +117,11 @@ func TestConsoleIsUsableByKeyboard(t *testing.T) {
 		if presses == 40 {
 			t.Fatalf("tabbing does not reach the end of the page, only %v", reached)
 		}
-		var at string
-		p.do(chromedp.KeyEvent("\t"), chromedp.Evaluate(`{
+		p.do(chromedp.KeyEvent("\t"))
+		at := p.get(chromedp.Evaluate[string](`{
 			const a = document.activeElement;
 			getComputedStyle(a).outlineStyle === "none" ? "unseen: " + a.outerHTML : (a.getAttribute("aria-label") || a.textContent).trim();
-		}`, &at))
+		}`))
 		if strings.HasPrefix(at, "unseen") && !strings.Contains(at, "<body") {
 			t.Errorf("the focus is not visible: %s", at)
 		}

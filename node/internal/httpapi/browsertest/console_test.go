@@ -15,8 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
-	cdp "github.com/chromedp/cdproto/page"
+	cdppage "github.com/chromedp/cdproto/page"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 
@@ -104,17 +105,14 @@ func (d *dev) open(t *testing.T, view string, scripts ...string) page {
 	startBrowser(t, ctx)
 	ctx, cancel = context.WithTimeout(ctx, pageTimeout)
 	t.Cleanup(cancel)
-	chromedp.ListenTarget(ctx, func(event any) {
+	testenv.Must(t, chromedp.Listen(ctx, func(event any) {
 		if e, ok := event.(*runtime.EventExceptionThrown); ok {
 			t.Errorf("a script failed: %v", e.ExceptionDetails)
 		}
-	})
+	}))
 	p := page{t, ctx}
 	for _, s := range scripts {
-		p.do(chromedp.ActionFunc(func(ctx context.Context) error {
-			_, err := cdp.AddScriptToEvaluateOnNewDocument(s).Do(ctx)
-			return err
-		}))
+		p.call(cdppage.AddScriptToEvaluateOnNewDocument, cdppage.AddScriptToEvaluateOnNewDocumentParams{Source: s})
 	}
 	p.do(chromedp.Navigate(d.address + view))
 	return p
@@ -124,7 +122,7 @@ func (d *dev) open(t *testing.T, view string, scripts ...string) page {
 // browser would leave its temporary files behind.
 func startBrowser(t *testing.T, browser context.Context) {
 	t.Helper()
-	testenv.Must(t, chromedp.Run(browser))
+	testenv.Must(t, chromedp.Do(browser))
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(browser, pageTimeout)
 		defer cancel()
@@ -132,24 +130,46 @@ func startBrowser(t *testing.T, browser context.Context) {
 	})
 }
 
-func (p page) do(actions ...chromedp.Action) {
+func (p page) do(actions ...chromedp.Action[chromedp.Void]) {
 	p.Helper()
-	if err := chromedp.Run(p.ctx, actions...); err != nil {
-		p.Fatal(err)
+	p.get(chromedp.Steps(actions...))
+}
+
+func (p page) get[T any](action chromedp.Action[T]) T {
+	p.Helper()
+	result, err := chromedp.Run(p.ctx, action)
+	testenv.Must(p, err)
+	return result
+}
+
+// call sends a command of the DevTools protocol.
+func (p page) call[P, R any](command cdp.Command[P, R], params P) R {
+	p.Helper()
+	result, err := chromedp.Call(p.ctx, command, params)
+	testenv.Must(p, err)
+	return result
+}
+
+// prefers sets the color scheme, and turns animations off if still is set.
+func (p page) prefers(scheme string, still bool) {
+	p.Helper()
+	features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}
+	if still {
+		features = append(features, &emulation.MediaFeature{Name: "prefers-reduced-motion", Value: "reduce"})
 	}
+	p.call(emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: features})
 }
 
 func (p page) click(selector string) {
 	p.Helper()
-	p.do(chromedp.Click(selector, chromedp.ByQuery, chromedp.NodeEnabled))
+	p.do(chromedp.Click(chromedp.CSS(selector), chromedp.NodeEnabled))
 }
 
 func (p page) sees(selector, text string) {
 	p.Helper()
-	var got string
 	deadline, _ := p.ctx.Deadline()
 	testenv.EventuallySucceeds(p, time.Until(deadline), func() error {
-		if chromedp.Run(p.ctx, chromedp.Text(selector, &got, chromedp.ByQuery)) != nil || !strings.Contains(got, text) {
+		if got, err := chromedp.Run(p.ctx, chromedp.Text(chromedp.CSS(selector))); err != nil || !strings.Contains(got, text) {
 			return fmt.Errorf("%s shows %q, not %q", selector, got, text)
 		}
 		return nil
@@ -237,10 +257,8 @@ func TestWriteREADMEPictures(t *testing.T) {
 	}
 	for _, scheme := range []string{"light", "dark"} {
 		p := open(t, "#try")
-		p.do(chromedp.EmulateViewport(960, 570, chromedp.EmulateScale(2)),
-			emulation.SetEmulatedMedia().WithFeatures([]*emulation.MediaFeature{
-				{Name: "prefers-color-scheme", Value: scheme}, {Name: "prefers-reduced-motion", Value: "reduce"},
-			}))
+		p.do(chromedp.EmulateViewport(960, 570, chromedp.EmulateScale(2)))
+		p.prefers(scheme, true)
 		p.sees("#service", "serves")
 		for i, said := range []string{"Dinner?", "Where?", "Luigi’s"} {
 			p.click(fmt.Sprintf("#phone%d form button", i%2))
@@ -249,11 +267,7 @@ func TestWriteREADMEPictures(t *testing.T) {
 		}
 		p.click("#lose")
 		p.sees("#phone1 header", "missing 4")
-		var picture []byte
-		p.do(chromedp.ActionFunc(func(ctx context.Context) (err error) {
-			picture, err = cdp.CaptureScreenshot().WithFormat(cdp.CaptureScreenshotFormatWebp).WithQuality(80).Do(ctx)
-			return err
-		}))
+		picture := p.call(cdppage.CaptureScreenshot, cdppage.CaptureScreenshotParams{Format: cdppage.CaptureScreenshotFormatWebp, Quality: new(int64(80))}).Data
 		p.sees("#phone1 header", "missing 4")
 		if err := os.WriteFile("../../../../docs/try-"+scheme+".webp", picture, 0o644); err != nil {
 			t.Fatal(err)
@@ -302,7 +316,7 @@ func TestConsoleRendersEventLogWhenLongOrEmptyOrOffline(t *testing.T) {
 	p.sees("#events li:last-child", "40 nodes joined")
 	p.sees("#events li:nth-last-child(2)", "n5 and n6 were lost")
 
-	p.do(chromedp.Evaluate(`fetch = () => Promise.reject(new Error("cut off"))`, nil))
+	p.do(chromedp.Evaluate[chromedp.Void](`fetch = () => Promise.reject(new Error("cut off"))`))
 	p.sees("#verdict", "No answer")
 	p.sees("#history .note", "as of ")
 
@@ -313,10 +327,10 @@ func TestConsoleRendersEventLogWhenLongOrEmptyOrOffline(t *testing.T) {
 func TestConsoleShowsNewCounterValueWithoutReload(t *testing.T) {
 	p := open(t, "#key/conv/live")
 	p.sees("#gaps", "no number yet")
-	p.do(chromedp.Evaluate(`void fetch("/v1/alloc", {method: "POST", body: '{"space":"conv","key":"live","n":7}'})`, nil))
+	p.do(chromedp.Evaluate[chromedp.Void](`void fetch("/v1/alloc", {method: "POST", body: '{"space":"conv","key":"live","n":7}'})`))
 	p.sees("#big", "7")
 	p.sees("#facts", "served by")
-	p.do(chromedp.SetValue("#q", "uid abc", chromedp.ByQuery))
+	p.do(chromedp.SetValue(chromedp.CSS("#q"), "uid abc"))
 	p.click("#find button")
 	p.sees("#hint", "abc")
 }
@@ -348,7 +362,7 @@ func (d *dev) seqctl(t *testing.T, token string, args ...string) string {
 // holds waits until a JavaScript expression is true.
 func (p page) holds(expression string) {
 	p.Helper()
-	if err := chromedp.Run(p.ctx, chromedp.Poll(expression, nil, chromedp.WithPollingTimeout(pageTimeout))); err != nil {
+	if err := chromedp.Do(p.ctx, chromedp.Poll[chromedp.Void](expression, chromedp.WithPollingTimeout(pageTimeout))); err != nil {
 		p.Fatalf("%s: %v", expression, err)
 	}
 }
@@ -359,15 +373,13 @@ func TestConsolePromptsForTokenWhenLoginIsRequired(t *testing.T) {
 	p := d.open(t, "#overview")
 	p.sees("#login p", "needs a login")
 	p.sees("#login-help", "seqctl user add")
-	p.do(chromedp.SendKeys("#login input", "wrong", chromedp.ByQuery))
+	p.do(chromedp.SendKeys(chromedp.CSS("#login input"), "wrong"))
 	p.click("#login button")
 	p.sees("#login p", "matches no user")
-	p.do(chromedp.SendKeys("#login input", token, chromedp.ByQuery))
+	p.do(chromedp.SendKeys(chromedp.CSS("#login input"), token))
 	p.click("#login button")
 	p.sees("#verdict", "served")
-	var cookies string
-	p.do(chromedp.Evaluate("document.cookie", &cookies))
-	if cookies != "" {
+	if cookies := p.get(chromedp.Evaluate[string]("document.cookie")); cookies != "" {
 		t.Errorf("a script can read %q", cookies)
 	}
 }

@@ -19,10 +19,9 @@ func (p page) sendFirstMessage() {
 func TestChatDemoGoesOnAfterAnotherClientHasTakenNumbers(t *testing.T) {
 	p := open(t, "#try")
 	p.sendFirstMessage()
-	var command string
-	p.do(chromedp.Text("#same code", &command, chromedp.ByQuery))
+	command := p.get(chromedp.Text(chromedp.CSS("#same code")))
 	seqctl(t, "", append(strings.Fields(command)[1:], "-n", "3")...)
-	p.do(chromedp.SetValue("#phone0 input", strings.Repeat("wide ", 12), chromedp.ByQuery))
+	p.do(chromedp.SetValue(chromedp.CSS("#phone0 input"), strings.Repeat("wide ", 12)))
 	p.click("#lose")
 	p.sees("#say", "recovered")
 	p.sees("#phone1 .chat", "taken by another client")

@@ -3,6 +3,7 @@ package browsertest
 import (
 	"testing"
 
+	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/chromedp"
 )
@@ -15,7 +16,7 @@ func (p page) showsOnly(number string) {
 
 func (p page) find(text string) {
 	p.Helper()
-	p.do(chromedp.SetValue("#q", text, chromedp.ByQuery))
+	p.do(chromedp.SetValue(chromedp.CSS("#q"), text))
 	p.click("#find button")
 }
 
@@ -31,7 +32,7 @@ func TestKeyScreenShowsTheNumberAfterALoginAndAfterItExpires(t *testing.T) {
 	p.sees("#pulse", "Live")
 	p.holds(`!document.querySelector("#tape time")`)
 
-	p.do(network.ClearBrowserCookies()) // The browser does that when the login expires.
+	p.call(network.ClearBrowserCookies, cdp.Empty{}) // The browser does that when the login expires.
 	p.holds(`document.querySelector("#login").open`)
 	d.seqctl(t, token, "--space", "conv", "alloc", "room", "-n", "5")
 	p.sees("#pulse", "s old")

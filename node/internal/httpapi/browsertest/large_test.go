@@ -34,13 +34,12 @@ func TestConsoleStaysResponsiveWithHundredSets(t *testing.T) {
 	needsBrowser(t)
 	p := sharedCluster.open(t, "healthz", large)
 	l := p.traced(func() {
-		p.do(chromedp.Navigate(sharedCluster.address+"#overview"), chromedp.WaitReady(`[data-set="s100"]`, chromedp.ByQuery), chromedp.Sleep(2*time.Second))
+		p.do(chromedp.Navigate(sharedCluster.address+"#overview"), chromedp.WaitReady(chromedp.CSS(`[data-set="s100"]`)), chromedp.Sleep(2*time.Second))
 		p.run(`document.querySelectorAll("#sets details").forEach(d => d.open = true)`)
-		p.do(chromedp.WaitReady(`[data-node="a999"]`, chromedp.ByQuery), chromedp.Sleep(3*time.Second))
+		p.do(chromedp.WaitReady(chromedp.CSS(`[data-node="a999"]`)), chromedp.Sleep(3*time.Second))
 	})
-	var bytes int
-	p.do(chromedp.Evaluate(`[...performance.getEntriesByType("navigation"), ...performance.getEntriesByType("resource").filter(e => e.name.includes("/console/"))]
-		.reduce((total, e) => total + e.transferSize, 0)`, &bytes))
+	bytes := p.get(chromedp.Evaluate[int](`[...performance.getEntriesByType("navigation"), ...performance.getEntriesByType("resource").filter(e => e.name.includes("/console/"))]
+		.reduce((total, e) => total + e.transferSize, 0)`))
 	t.Logf("%d kB; of the processor %v for the first paint, and %v for the longest task", bytes/1000, l.Paint, l.Longest)
 	if bytes == 0 || bytes > 300_000 || l.Paint > 200*time.Millisecond || l.Longest > 50*time.Millisecond {
 		t.Error("want 300 kB, 200 ms and 50 ms at most")
@@ -59,7 +58,7 @@ const slowPainting = `{
 func TestSlowBrowserPaintsEverySet(t *testing.T) {
 	needsBrowser(t)
 	p := sharedCluster.open(t, "#overview", large, slowPainting)
-	p.do(chromedp.Poll(`document.querySelector('[data-set="s100"] .total')?.textContent.endsWith("/s")`, nil, chromedp.WithPollingTimeout(0)))
+	p.do(chromedp.Poll[chromedp.Void](`document.querySelector('[data-set="s100"] .total')?.textContent.endsWith("/s")`, chromedp.WithPollingTimeout(0)))
 }
 
 // This script changes the large cluster. Its Sets come in alphabetical order, as a node sends them, ten of them are
@@ -86,8 +85,7 @@ func TestConsoleSummarizesManySets(t *testing.T) {
 	p.sees("#verdict", "Sets s2, s3, s4, and 7 more are not served")
 	p.sees("#problems", "Set s2 has no leader, and 9 more like this")
 	p.sees("#events", "50% of chat, and more")
-	var shown string
-	p.do(chromedp.Evaluate(`document.querySelectorAll(".problem").length + " " + document.querySelectorAll("#sets > details")[1].dataset.set`, &shown))
+	shown := p.get(chromedp.Evaluate[string](`document.querySelectorAll(".problem").length + " " + document.querySelectorAll("#sets > details")[1].dataset.set`))
 	if shown != "1 s2" {
 		t.Errorf("the number of problems and the second Set are %q", shown)
 	}
@@ -125,8 +123,7 @@ func TestConsoleKeepsAnOutageAmongManySetsReadable(t *testing.T) {
 		"the Sets do not repeat the note":      `!all("#sets .note").some(el => el.textContent.includes("tolerates"))`,
 	} {
 		const helpers = `const all = q => [...document.querySelectorAll(q)], box = q => all(q)[0].getBoundingClientRect();`
-		var holds bool
-		if p.do(chromedp.Evaluate("{"+helpers+script+"}", &holds)); !holds {
+		if !p.get(chromedp.Evaluate[bool]("{" + helpers + script + "}")) {
 			t.Errorf("want that %s", what)
 		}
 	}

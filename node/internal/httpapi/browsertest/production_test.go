@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	cdp "github.com/chromedp/cdproto/page"
+	cdppage "github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 )
 
@@ -69,11 +69,8 @@ func (p page) look(name string) {
 		return
 	}
 	for width, suffix := range map[int64]string{1280: ".png", 390: "-narrow.png"} {
-		var picture []byte
-		p.do(chromedp.EmulateViewport(width, 900), chromedp.Sleep(300*time.Millisecond), chromedp.ActionFunc(func(ctx context.Context) (err error) {
-			picture, err = cdp.CaptureScreenshot().Do(ctx)
-			return err
-		}))
+		p.do(chromedp.EmulateViewport(width, 900), chromedp.Sleep(300*time.Millisecond))
+		picture := p.call(cdppage.CaptureScreenshot, cdppage.CaptureScreenshotParams{}).Data
 		if err := os.WriteFile(filepath.Join(dir, name+suffix), picture, 0o600); err != nil {
 			p.Fatal(err)
 		}
@@ -82,7 +79,7 @@ func (p page) look(name string) {
 
 func (p page) logIn(token string) {
 	p.Helper()
-	p.do(chromedp.SendKeys("#login input", token, chromedp.ByQuery))
+	p.do(chromedp.SendKeys(chromedp.CSS("#login input"), token))
 	p.click("#login button")
 }
 
@@ -110,7 +107,7 @@ func TestConsoleOfProductionClusterFromHealthyToNoQuorum(t *testing.T) {
 	for _, fact := range []string{"1 failure", version, "chat", " old, on n", "expires in 89 days; the CA expires in 3649 days"} {
 		p.sees(".facts", fact)
 	}
-	p.do(chromedp.WaitNotVisible(`nav a[href="#try"]`, chromedp.ByQuery))
+	p.do(chromedp.WaitNotVisible(chromedp.CSS(`nav a[href="#try"]`)))
 	p.look("production-healthy")
 
 	p.sees("#account", "Log out ann")

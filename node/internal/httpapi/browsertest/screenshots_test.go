@@ -1,14 +1,12 @@
 package browsertest
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
-	"github.com/chromedp/cdproto/emulation"
-	cdp "github.com/chromedp/cdproto/page"
+	cdppage "github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 )
 
@@ -27,21 +25,18 @@ func TestWriteScreenshotsOfAllViews(t *testing.T) {
 			var p page
 			shot := func(state string) {
 				t.Helper()
-				var picture []byte
-				p.do(chromedp.Sleep(700*time.Millisecond), chromedp.ActionFunc(func(ctx context.Context) (err error) {
-					picture, err = cdp.CaptureScreenshot().WithCaptureBeyondViewport(look.width < 500).Do(ctx)
-					return err
-				}))
+				p.do(chromedp.Sleep(700 * time.Millisecond))
+				picture := p.call(cdppage.CaptureScreenshot, cdppage.CaptureScreenshotParams{CaptureBeyondViewport: new(look.width < 500)}).Data
 				if err := os.WriteFile(filepath.Join(dir, look.name+"-"+state+".png"), picture, 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
-			as := []chromedp.Action{
-				chromedp.EmulateViewport(look.width, 860),
-				emulation.SetEmulatedMedia().WithFeatures([]*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: look.scheme}}),
+			emulate := func() {
+				p.do(chromedp.EmulateViewport(look.width, 860))
+				p.prefers(look.scheme, false)
 			}
 			p = open(t, "#try")
-			p.do(as...)
+			emulate()
 			p.sees("#service", "serves")
 			p.click("#phone0 form button")
 			p.sees("#say", "It got")
@@ -67,12 +62,12 @@ func TestWriteScreenshotsOfAllViews(t *testing.T) {
 			p.sees("#verdict", "No answer")
 			shot("overview-stale")
 			p = open(t, "#overview", noQuorum)
-			p.do(as...)
+			emulate()
 			p.sees("#problems", "has no leader")
 			shot("overview-noquorum")
 			p = sharedCluster.open(t, "#overview", large)
-			p.do(as...)
-			p.do(chromedp.WaitReady(`[data-set="s100"]`, chromedp.ByQuery), chromedp.Sleep(2*time.Second))
+			emulate()
+			p.do(chromedp.WaitReady(chromedp.CSS(`[data-set="s100"]`)), chromedp.Sleep(2*time.Second))
 			shot("overview-large")
 		})
 	}

@@ -45,8 +45,7 @@ func TestCommandsCopiedFromConsoleQuoteKeysForTheShell(t *testing.T) {
 	for _, name := range []string{"room; echo $(id)", "it's `a` \"b\" \\ $& !x *", "--help", "a\x03b\x1b[201~", "群 1"} {
 		p.run(`location.hash = "#key/conv/` + url.PathEscape(name) + `"`)
 		p.sees("#same", "route")
-		var line string
-		p.do(chromedp.Poll(`document.querySelector("#q").value === decodeURIComponent("conv `+url.PathEscape(name)+`") && document.querySelector("#same [data-copy]").dataset.copy`, &line))
+		line := p.get(chromedp.Poll[string](`document.querySelector("#q").value === decodeURIComponent("conv ` + url.PathEscape(name) + `") && document.querySelector("#same [data-copy]").dataset.copy`))
 		out, err := exec.Command("bash", "-c", `seqctl() { printf '<%s>' "$@"; }; `+line).Output()
 		want := "<route><" + name + ">"
 		if name[0] == '-' {

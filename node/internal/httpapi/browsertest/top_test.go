@@ -31,8 +31,7 @@ func TestTopViewShowsTheBusiestKeysAsText(t *testing.T) {
 	p.sees(`[data-top="spaces"]`, "conv")
 	p.sees(`[data-top="users"]`, "anonymous")
 	p.sees("#same", "top")
-	var harmless bool
-	if p.do(chromedp.Evaluate(`!window.ran && !document.querySelector("#busiest img")`, &harmless)); !harmless {
+	if !p.get(chromedp.Evaluate[bool](`!window.ran && !document.querySelector("#busiest img")`)) {
 		t.Error("a key became markup")
 	}
 	p.run(axe)
@@ -44,10 +43,9 @@ func TestTopViewShowsTheBusiestKeysAsText(t *testing.T) {
 	p.holds(`!focused.isConnected && document.activeElement.matches("#busiest a")`)
 
 	// The script clicks, because each update replaces the link.
-	p.do(chromedp.Poll(`[...document.querySelectorAll("#busiest a")].some(a => a.textContent.startsWith("<img") && !a.click())`, nil, chromedp.WithPollingTimeout(pageTimeout)))
+	p.do(chromedp.Poll[chromedp.Void](`[...document.querySelectorAll("#busiest a")].some(a => a.textContent.startsWith("<img") && !a.click())`, chromedp.WithPollingTimeout(pageTimeout)))
 	p.sees("#facts", "served by")
-	var shown string
-	if p.do(chromedp.Value("#q", &shown, chromedp.ByQuery)); shown != "conv "+markup {
+	if shown := p.get(chromedp.Value(chromedp.CSS("#q"))); shown != "conv "+markup {
 		t.Errorf("the link leads to %q", shown)
 	}
 }
@@ -94,7 +92,7 @@ func TestTopViewIsForOperatorsAndShowsRefusals(t *testing.T) {
 func TestOverviewShowsStoreWritesPerNumber(t *testing.T) {
 	p := open(t, "#overview")
 	p.keepAllocating("writes")
-	p.do(chromedp.Poll(`Number(document.querySelector("#writes").textContent) >= 0`, nil, chromedp.WithPollingTimeout(pageTimeout)))
+	p.do(chromedp.Poll[chromedp.Void](`Number(document.querySelector("#writes").textContent) >= 0`, chromedp.WithPollingTimeout(pageTimeout)))
 	p.look("overview-writes")
 	p.run(`{
 		const ask = fetch, point = {requests_per_second: 1, errors_per_second: 0};

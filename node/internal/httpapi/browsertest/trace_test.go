@@ -1,12 +1,14 @@
 package browsertest
 
 import (
-	"context"
 	"encoding/json"
 	"time"
 
+	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/tracing"
 	"github.com/chromedp/chromedp"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // step is one event of a Chromium performance trace. Times are in microseconds.
@@ -25,7 +27,7 @@ func (p page) traced(do func()) (l renderCost) {
 	p.Helper()
 	var steps []step
 	done := make(chan struct{})
-	chromedp.ListenTarget(p.ctx, func(event any) {
+	err := chromedp.Listen(p.ctx, func(event any) {
 		switch e := event.(type) {
 		case *tracing.EventDataCollected:
 			for _, line := range e.Value {
@@ -39,11 +41,10 @@ func (p page) traced(do func()) (l renderCost) {
 			close(done)
 		}
 	})
-	p.do(chromedp.ActionFunc(func(ctx context.Context) error {
-		return tracing.Start().WithTraceConfig(&tracing.TraceConfig{IncludedCategories: []string{"devtools.timeline", "disabled-by-default-devtools.timeline", "loading"}}).Do(ctx)
-	}))
+	testenv.Must(p, err)
+	p.call(tracing.Start, tracing.StartParams{TraceConfig: &tracing.TraceConfig{IncludedCategories: []string{"devtools.timeline", "disabled-by-default-devtools.timeline", "loading"}}})
 	do()
-	p.do(chromedp.ActionFunc(func(ctx context.Context) error { return tracing.End().Do(ctx) }))
+	p.call(tracing.End, cdp.Empty{})
 	select {
 	case <-done:
 	case <-p.ctx.Done():
