@@ -5,6 +5,7 @@ import (
 	"context"
 	_ "embed"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -226,8 +227,13 @@ func decodeJSON(body []byte, v any) error {
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	if err := d.Decode(v); err != nil {
-		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
-			return badRequest("invalid JSON body: %s cannot be a JSON %.40s: see /openapi.json", wrong.Field[strings.LastIndex(wrong.Field, ".")+1:], wrong.Value)
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+			// The error lacks the field if its type has its own decoder, as json.Number does. An error of v2 has it.
+			located := jsonv2.Unmarshal(body, v, json.DefaultOptionsV1(), json.ReportErrorsWithLegacySemantics(false))
+			if at, ok := errors.AsType[*jsonv2.SemanticError](located); ok && at.JSONPointer != "" {
+				field, _, _ := strings.Cut(string(at.JSONPointer[1:]), "/")
+				return badRequest("invalid JSON body: %.80s cannot be a JSON %.40s: see /openapi.json", field, wrong.Value)
+			}
 		}
 		return badRequest("invalid JSON body: %.160v", err) // the error can quote the input
 	}
