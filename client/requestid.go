@@ -22,8 +22,8 @@ func ParseRequestID(text string) ([16]byte, error) {
 	if text == "" || len(text) > MaxRequestIDLength {
 		return [16]byte{}, fmt.Errorf("the request ID has %d bytes: want 1 to %d", len(text), MaxRequestIDLength)
 	}
-	id, err := parseUUID(text)
-	if err != nil {
+	id, isUUID := parseUUID(text)
+	if !isUUID {
 		sum := sha1.Sum([]byte(requestIDNamespace + text))
 		copy(id[:], sum[:])
 		id[6], id[8] = id[6]&0x0f|0x50, id[8]&0x3f|0x80 // set the UUID version and variant bits
@@ -36,12 +36,13 @@ func ParseRequestID(text string) ([16]byte, error) {
 }
 
 // parseUUID is like uuid.Parse, but accepts the prefix of a URN in any case.
-func parseUUID(text string) (uuid.UUID, error) {
+func parseUUID(text string) (uuid.UUID, bool) {
 	const urn = "urn:uuid:"
 	if len(text) == len(urn)+36 && strings.EqualFold(text[:len(urn)], urn) {
 		text = text[len(urn):]
 	}
-	return uuid.Parse(text)
+	id, err := uuid.Parse(text)
+	return id, err == nil
 }
 
 // WithRequestIDText is like WithRequestID for a text identifier. The call fails with

@@ -11,7 +11,6 @@ import (
 func TestEveryAdminRPCIsClassifiedAsSafeOrUnsafeToRetry(t *testing.T) {
 	for _, service := range []reflect.Type{reflect.TypeFor[seqpb.Admin](), reflect.TypeFor[seqpb.SetAdmin](), reflect.TypeFor[seqpb.Control]()} {
 		for method := range service.Methods() {
-			method := method
 			request := method.Type.In(0)
 			if request.Kind() != reflect.Pointer {
 				request = method.Type.In(1)
