@@ -104,9 +104,13 @@ func (r *upgradeRig) storesOf(set string) (addrs []string) {
 func (r *upgradeRig) seqctlAt(servers []string, bin string, args ...string) string {
 	r.t.Helper()
 	args = append([]string{"--server", strings.Join(servers, ","), "--timeout", "60s", "--output", "json"}, args...)
-	out, err := exec.Command(filepath.Join(bin, "seqctl"), args...).CombinedOutput()
+	// The libraries of an old release print warnings if it is built with a newer Go.
+	var stderr bytes.Buffer
+	cmd := exec.Command(filepath.Join(bin, "seqctl"), args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
 	if err != nil {
-		r.t.Fatalf("seqctl %v: %v\n%s", args, err, out)
+		r.t.Fatalf("seqctl %v: %v\n%s%s", args, err, out, &stderr)
 	}
 	return string(out)
 }
