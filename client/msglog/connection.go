@@ -1,6 +1,7 @@
 package msglog
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -50,7 +51,7 @@ func (l *Log) abandonable(ctx context.Context, statements func() error) error {
 		if !l.hasOneConnection() { // That one is watched from the start.
 			go func() {
 				defer l.watch(func() {}).stop()
-				<-outcome
+				_ = <-outcome
 			}()
 		}
 		return ctx.Err()
@@ -260,7 +261,7 @@ func (l *Log) releaseUnlessSlow(t *transaction) {
 func (t *transaction) keepIf(limit time.Duration, request func(context.Context) error) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	err := request(ctx)
+	err := cmp.Or(request(ctx), ctx.Err()) // lib/pq reports no error for a late answer.
 	if err != nil {
 		_ = t.conn.Raw(func(any) error { return driver.ErrBadConn })
 	}
