@@ -243,19 +243,24 @@ func (l *Log) releaseUnlessSlow(t *transaction) {
 			return err
 		})
 	}
-	limit := l.stall()/2 + 3*t.roundTrip
-	if time.Since(t.began) < 4*limit || l.cfg.Dialect == SQLite || l.pace.suspecting.Swap(true) {
-		t.release()
+	switch took, limit := time.Since(t.began), l.stall()/2+3*t.roundTrip; {
+	case l.cfg.Dialect == SQLite:
+	case took >= l.stall()*3/4 && l.pace.backlog.Swap(false) && l.pace.renewed.claim():
+		t.discard() // Small delays add up in a queue, and only another connection can show whether the link is the cause.
+	case took >= 4*limit && !l.pace.suspecting.Swap(true):
+		go func() {
+			defer t.release()
+			next := time.AfterFunc(l.hungAfter(), func() { l.pace.suspecting.Store(false) })
+			if t.keepIf(limit, t.conn.PingContext) {
+				next.Reset(0)
+			}
+		}()
 		return
 	}
-	go func() {
-		defer t.release()
-		next := time.AfterFunc(l.hungAfter(), func() { l.pace.suspecting.Store(false) })
-		if t.keepIf(limit, t.conn.PingContext) {
-			next.Reset(0)
-		}
-	}()
+	t.release()
 }
+
+func (t *transaction) discard() { _ = t.conn.Raw(func(any) error { return driver.ErrBadConn }) }
 
 // keepIf takes the connection out of the pool unless a request succeeds in time.
 func (t *transaction) keepIf(limit time.Duration, request func(context.Context) error) bool {
@@ -263,7 +268,7 @@ func (t *transaction) keepIf(limit time.Duration, request func(context.Context) 
 	defer cancel()
 	err := cmp.Or(request(ctx), ctx.Err()) // lib/pq reports no error for a late answer.
 	if err != nil {
-		_ = t.conn.Raw(func(any) error { return driver.ErrBadConn })
+		t.discard()
 	}
 	return err == nil
 }

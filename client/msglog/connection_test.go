@@ -1,7 +1,9 @@
 package msglog
 
 import (
+	"context"
 	"database/sql"
+	"database/sql/driver"
 	"testing"
 	"time"
 
@@ -18,5 +20,26 @@ func TestOnlyConnectionOfAPoolIsReplacedAfterTheGracePeriod(t *testing.T) {
 		if got := log.silentAfter(); got != want {
 			t.Errorf("with a limit of %d, a connection counts as silent after %v, want %v", pool, got, want)
 		}
+	}
+}
+
+// unused is a connection that gets no request, and its own connector.
+type unused struct{ driver.Conn }
+
+func (u unused) Connect(context.Context) (driver.Conn, error) { return u, nil }
+func (unused) Driver() driver.Driver                          { return nil }
+func (unused) Close() error                                   { return nil }
+
+func TestLateAnswerWithoutAnErrorClosesTheConnection(t *testing.T) {
+	db := sql.OpenDB(unused{})
+	defer db.Close()
+	conn, err := db.Conn(t.Context())
+	testenv.Must(t, err)
+	kept := (&transaction{conn: conn}).keepIf(time.Millisecond, func(ctx context.Context) error {
+		<-ctx.Done()
+		return nil
+	})
+	if open := db.Stats().OpenConnections; kept || open != 0 {
+		t.Errorf("kept is %v, and %d connections are open", kept, open)
 	}
 }

@@ -46,16 +46,16 @@ func (d *delivery) admitAndDeliver(ctx context.Context, runs []*run) (down bool,
 	if len(runs) > 1 {
 		key.kind, key.name = fanOutSemaphore, runs[0].messages[0].ID
 	}
-	if d.leaveConversation, err = enterFor(ctx, key, d.conversationAppendsMax(), d.silentAfter()); err != nil {
+	queued := time.AfterFunc(d.hungAfter()/3, func() { d.pace.backlog.Store(true) })
+	if d.leaveConversation, err = enterFor(ctx, key, d.conversationAppendsMax(), d.silentAfter()); err == nil {
+		defer d.leaveConversation()
+		err = d.admit(ctx)
+	}
+	if queued.Stop(); err != nil {
 		return false, err
 	}
-	defer d.leaveConversation()
-	if err := d.admit(ctx); err != nil {
-		return false, err
-	}
-	down = d.deliver(ctx, runs)
-	<-untilEnded(runs).Done()
-	return down, nil
+	defer func() { <-untilEnded(runs).Done() }()
+	return d.deliver(ctx, runs), nil
 }
 
 // deliver works until each run is stored, has failed or is late. It reports whether the database is down.

@@ -73,7 +73,11 @@ type pace struct {
 	// slow is when the repeat of an expired transaction was last slow too.
 	slow moment
 	// raced is when a transaction last got a rival, unless a quick repeat has since shown that one connection was the cause.
+	// That allows one useless rival a minute, because they only add load if the server is slow.
 	raced moment
+	// backlog is set when an append has queued for long, and renewed is when that has last closed a connection.
+	backlog atomic.Bool
+	renewed moment
 }
 
 type moment struct{ atomic.Pointer[time.Time] }
@@ -81,6 +85,12 @@ type moment struct{ atomic.Pointer[time.Time] }
 func (m *moment) isRecent() bool {
 	at := m.Load()
 	return at != nil && time.Since(*at) < time.Minute
+}
+
+// claim succeeds once a minute.
+func (m *moment) claim() bool {
+	at := m.Load()
+	return !m.isRecent() && m.CompareAndSwap(at, new(time.Now()))
 }
 
 // requestsMax is the most round trips of a transaction's usual statements.
@@ -109,15 +119,6 @@ func (p *pace) repeated(slow bool, err error) {
 	} else if err == nil {
 		p.raced.Store(nil)
 	}
-}
-
-// allowsRival allows one useless rival a minute, because they only add load if the server is slow.
-func (p *pace) allowsRival() bool {
-	if p.raced.isRecent() {
-		return false
-	}
-	p.raced.Store(new(time.Now()))
-	return true
 }
 
 // isStrict reports whether a transaction has the strict limit, and that has not grown.

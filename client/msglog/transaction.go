@@ -60,7 +60,7 @@ func (l *Log) write(ctx context.Context, idleMax time.Duration, statements func(
 	for {
 		select {
 		case <-overdue.C:
-			if l.isStrict(t) && l.pace.allowsRival() {
+			if l.isStrict(t) && l.pace.raced.claim() {
 				if l.hasOneConnection() {
 					t.watch.hurry()
 				}

@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"fmt"
 	"regexp"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -63,6 +64,40 @@ func TestAPingDecidesWhetherASlowTransactionClosesItsConnection(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Each commit is too quick for a ping, and the pool has one connection.
+func (l *link) backlog() {
+	appendTo := func(rooms ...string) {
+		var all sync.WaitGroup
+		for _, room := range rooms {
+			all.Go(func() {
+				if _, err := l.log.Append(l.ctx, room, "0", nil); err != nil {
+					l.Error(err)
+				}
+			})
+		}
+		all.Wait()
+	}
+	slowCommits := func(request []byte) {
+		if commitRequest.Match(request) {
+			notify.Pause(l.ctx, time.Second)
+		}
+	}
+	l.before.Store(&slowCommits)
+	appendTo("alone")
+	l.hasGivenUp(0)
+
+	l.before.Store(nil)
+	conn, err := l.db.Conn(l.ctx)
+	must(l, err)
+	time.AfterFunc(l.cfg.Grace/2, func() { conn.Close() })
+	appendTo("quick", "queued")
+	l.hasGivenUp(0)
+
+	l.before.Store(&slowCommits)
+	appendTo("a", "b", "c", "d", "e", "f")
+	l.hasGivenUp(1)
 }
 
 // deaf opens connections that fail each ping.
