@@ -30,7 +30,7 @@ func TestRivalsStopWhileTheyAreUseless(t *testing.T) {
 	var p pace
 	allows := func(want bool) {
 		t.Helper()
-		if got := p.allowsRival(); got != want {
+		if got := p.raced.claim(); got != want {
 			t.Errorf("got %v", got)
 		}
 	}
