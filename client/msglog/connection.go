@@ -42,16 +42,17 @@ func (l *Log) abandonable(ctx context.Context, statements func() error) error {
 	if ctx.Done() == nil {
 		return statements()
 	}
-	outcome := make(chan error, 1)
-	go func() { outcome <- statements() }()
+	var err error
+	done := make(chan struct{})
+	go func() { err = statements(); close(done) }()
 	select {
-	case err := <-outcome:
+	case <-done:
 		return err
 	case <-ctx.Done():
 		if !l.hasOneConnection() { // That one is watched from the start.
 			go func() {
 				defer l.watch(func() {}).stop()
-				_ = <-outcome
+				<-done
 			}()
 		}
 		return ctx.Err()
