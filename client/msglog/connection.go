@@ -114,8 +114,9 @@ type transaction struct {
 	// leave frees the transaction's slot of connectionSemaphore. It may be called more than once.
 	leave func()
 	watch watch
-	// began is when BEGIN was sent. roundTrip is how long that took, or the Log's previous BEGIN if that was quicker.
-	began     time.Time
+	// began is when BEGIN was sent, plus the time of a callback, which says nothing about the connection.
+	began time.Time
+	// roundTrip is how long BEGIN took, or the Log's previous one if that was quicker.
 	roundTrip time.Duration
 	// idleMax is the idle time after which the server ends the transaction, or 0. On MySQL, the statement restore undoes that.
 	idleMax time.Duration
@@ -236,7 +237,7 @@ func (l *Log) end(t *transaction, failure error) error {
 }
 
 // releaseUnlessSlow closes a slow connection, because each call that it carries would delay a conversation again. A ping tells it
-// from a slow statement, commit or callback. At most one is closed per hang limit, because new ones only add to a server's overload.
+// from a slow statement or commit. At most one is closed per hang limit, because new ones only add to a server's overload.
 func (l *Log) releaseUnlessSlow(t *transaction) {
 	if t.restore != "" { // The idle limit had to stay until now, to cover a COMMIT that never arrives.
 		t.keepIf(min(max(t.idleMax, time.Second), restoreTimeout), func(ctx context.Context) error {
@@ -246,7 +247,7 @@ func (l *Log) releaseUnlessSlow(t *transaction) {
 	}
 	switch took, limit := time.Since(t.began), l.stall()/2+3*t.roundTrip; {
 	case l.cfg.Dialect == SQLite:
-	case took >= l.stall()*3/4 && l.pace.backlog.Swap(false) && l.pace.renewed.claim():
+	case took >= l.stall()*3/4 && l.pace.backlog.isWithin(l.hungAfter()) && l.pace.renewed.claim():
 		t.discard() // Small delays add up in a queue, and only another connection can show whether the link is the cause.
 	case took >= 4*limit && !l.pace.suspecting.Swap(true):
 		go func() {

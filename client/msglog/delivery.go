@@ -46,16 +46,16 @@ func (d *delivery) admitAndDeliver(ctx context.Context, runs []*run) (down bool,
 	if len(runs) > 1 {
 		key.kind, key.name = fanOutSemaphore, runs[0].messages[0].ID
 	}
-	queued := time.AfterFunc(d.hungAfter()/3, func() { d.pace.backlog.Store(true) })
+	queued := time.AfterFunc(d.hungAfter()/3, d.pace.backlog.note)
 	if d.leaveConversation, err = enterFor(ctx, key, d.conversationAppendsMax(), d.silentAfter()); err == nil {
 		defer d.leaveConversation()
 		err = d.admit(ctx)
 	}
-	if queued.Stop(); err != nil {
-		return false, err
+	if queued.Stop(); err == nil {
+		down = d.deliver(ctx, runs)
+		<-untilEnded(runs).Done()
 	}
-	defer func() { <-untilEnded(runs).Done() }()
-	return d.deliver(ctx, runs), nil
+	return down, err
 }
 
 // deliver works until each run is stored, has failed or is late. It reports whether the database is down.

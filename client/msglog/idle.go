@@ -75,22 +75,23 @@ type pace struct {
 	// raced is when a transaction last got a rival, unless a quick repeat has since shown that one connection was the cause.
 	// That allows one useless rival a minute, because they only add load if the server is slow.
 	raced moment
-	// backlog is set when an append has queued for long, and renewed is when that has last closed a connection.
-	backlog atomic.Bool
-	renewed moment
+	// backlog is when an append had last queued for long, and renewed is when that has last closed a connection.
+	backlog, renewed moment
 }
 
 type moment struct{ atomic.Pointer[time.Time] }
 
-func (m *moment) isRecent() bool {
+func (m *moment) note() { m.Store(new(time.Now())) }
+
+func (m *moment) isWithin(d time.Duration) bool {
 	at := m.Load()
-	return at != nil && time.Since(*at) < time.Minute
+	return at != nil && time.Since(*at) < d
 }
 
 // claim succeeds once a minute.
 func (m *moment) claim() bool {
 	at := m.Load()
-	return !m.isRecent() && m.CompareAndSwap(at, new(time.Now()))
+	return !m.isWithin(time.Minute) && m.CompareAndSwap(at, new(time.Now()))
 }
 
 // requestsMax is the most round trips of a transaction's usual statements.
@@ -104,7 +105,7 @@ func (p *pace) usual(begin time.Duration) time.Duration {
 // limit sets the idle limit of a transaction that has just begun, and returns the time after which its statements are
 // overdue. The limit allows for the link's round trip, and is three times as long for a minute after a slow repeat.
 func (p *pace) limit(t *transaction, idleMax time.Duration) time.Duration {
-	if p.slow.isRecent() {
+	if p.slow.isWithin(time.Minute) {
 		idleMax *= 3
 	}
 	t.idleMax = min(max(idleMax, 3*t.roundTrip), time.Hour)
@@ -115,7 +116,7 @@ func (p *pace) limit(t *transaction, idleMax time.Duration) time.Duration {
 // repeated notes how the repeat or the rival of a transaction has ended.
 func (p *pace) repeated(slow bool, err error) {
 	if slow {
-		p.slow.Store(new(time.Now()))
+		p.slow.note()
 	} else if err == nil {
 		p.raced.Store(nil)
 	}

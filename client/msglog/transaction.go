@@ -109,8 +109,9 @@ func (l *Log) writeUnlimited(ctx context.Context, statements func(*transaction) 
 				t.leave() // A slow callback keeps no other conversation waiting.
 			}
 			close(inserted)
+			start := time.Now()
 			err = l.awaitCallback(ctx, t, called)
-			t.watch = l.watch(t.leave)
+			t.began, t.watch = t.began.Add(time.Since(start)), l.watch(t.leave)
 		}
 		outcome <- l.end(t, cmp.Or(err, ctx.Err()))
 	}()

@@ -44,6 +44,7 @@ func TestAppendsPassALastingLock(t *testing.T) {
 			"a trigger's lock takes no numbers":  {time.Second, (*link).lockedCounter},
 			"a constraint refuses the trial":     {time.Second, (*link).limitedNumbers},
 			"concurrent duplicates leave no gap": {time.Hour, (*link).concurrentDuplicates},
+			"a callback panics":                  {time.Second, (*link).panickingCallback},
 			"a duplicate follows a slow range":   {6 * time.Second, (*link).duplicateAfterSlowRange},
 		} {
 			t.Run(name, func(t *testing.T) { c.test(newLink(t, d, 4, c.grace)) })
@@ -343,4 +344,16 @@ func (l *link) duplicateAfterSlowRange() {
 		_, numbers := l.voids("room")
 		return numbers == 80
 	})
+}
+
+func (l *link) panickingCallback() {
+	defer func() {
+		if got := recover(); got != "broken" || l.ctx.Err() != nil {
+			l.Fatalf("recovered %v, and the context has %v", got, l.ctx.Err())
+		}
+		_, err := l.log.Append(l.ctx, "room", "a", nil)
+		must(l, err)
+		l.has("room", "a")
+	}()
+	_, _ = l.log.AppendWith(l.ctx, "room", "a", nil, func(*sql.Tx, int64) error { panic("broken") })
 }

@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"fmt"
 	"regexp"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -84,23 +85,22 @@ func (l *link) backlog() {
 			notify.Pause(l.ctx, time.Second)
 		}
 	}
+	finish := l.lock("callback")
+	time.AfterFunc(l.cfg.Grace/2, func() { _ = finish(nil) })
+	appendTo("quick", "queued")
+	l.has("callback", "0")
+	l.hasGivenUp(0)
+
+	notify.Pause(l.ctx, l.cfg.Grace) // The backlog is forgotten.
 	l.before.Store(&slowCommits)
 	appendTo("alone")
 	l.hasGivenUp(0)
 
-	l.before.Store(nil)
-	conn, err := l.db.Conn(l.ctx)
-	must(l, err)
-	time.AfterFunc(l.cfg.Grace/2, func() { conn.Close() })
-	appendTo("quick", "queued")
-	l.hasGivenUp(0)
-
-	l.before.Store(&slowCommits)
 	appendTo("a", "b", "c", "d", "e", "f")
 	l.hasGivenUp(1)
 }
 
-// deaf opens connections that fail each ping.
+// deaf opens slow connections that fail each ping.
 type deaf struct {
 	through driver.Driver
 	source  string
@@ -110,6 +110,13 @@ type deafConn struct{ driver.Conn }
 
 func (deafConn) Ping(context.Context) error { return context.DeadlineExceeded }
 func (d deaf) Driver() driver.Driver        { return d.through }
+
+func (c deafConn) Prepare(query string) (driver.Stmt, error) {
+	if strings.HasPrefix(query, "INSERT") {
+		notify.Pause(context.Background(), time.Second)
+	}
+	return c.Conn.Prepare(query)
+}
 
 func (d deaf) Connect(context.Context) (driver.Conn, error) {
 	conn, err := d.through.Open(d.source)
@@ -125,10 +132,7 @@ func keepsItsConnection(t *testing.T, d database) {
 	must(t, err)
 	_, err = plain.Exec(log.Schema())
 	must(t, err)
-	_, err = log.AppendWith(t.Context(), "room", "a", nil, func(*sql.Tx, int64) error {
-		notify.Pause(t.Context(), time.Second)
-		return nil
-	})
+	_, err = log.Append(t.Context(), "room", "a", nil)
 	must(t, err)
 	testenv.Eventually(t, testTimeout, "the pool is idle", func() bool { return db.Stats().InUse == 0 })
 	if db.Stats().Idle == 0 {
