@@ -240,15 +240,18 @@ func (l *Log) end(t *transaction, failure error) error {
 // from a slow statement or commit. At most one is closed per hang limit, because new ones only add to a server's overload.
 func (l *Log) releaseUnlessSlow(t *transaction) {
 	if t.restore != "" { // The idle limit had to stay until now, to cover a COMMIT that never arrives.
-		t.keepIf(min(max(t.idleMax, time.Second), restoreTimeout), func(ctx context.Context) error {
-			_, err := t.conn.ExecContext(ctx, t.restore)
-			return err
-		})
+		t.keepIf(min(max(t.idleMax, time.Second), restoreTimeout), t.request(t.restore))
 	}
-	switch took, limit := time.Since(t.began), l.stall()/2+3*t.roundTrip; {
+	took, limit := time.Since(t.began), l.stall()/2+3*t.roundTrip
+	switch slow, backlog := took >= l.stall()*3/4, l.pace.backlog.isWithin(l.hungAfter()); {
 	case l.cfg.Dialect == SQLite:
-	case took >= l.stall()*3/4 && l.pace.backlog.isWithin(l.hungAfter()) && l.pace.renewed.claim():
-		t.discard() // Small delays add up in a queue, and only another connection can show whether the link is the cause.
+	case !slow && !backlog:
+		l.pace.renewed.Store(nil) // The link is quick, so the next backlog has another cause.
+	case slow && backlog && l.pace.renewed.claim():
+		// Small delays add up in a queue, and only another connection can show whether the link is the cause.
+		// A pgxpool would reuse a connection that is merely discarded, so the driver has to give it up in a request.
+		go func() { t.keepIf(20*time.Millisecond, t.request(l.dialect.sleep)); t.release() }()
+		return
 	case took >= 4*limit && !l.pace.suspecting.Swap(true):
 		go func() {
 			defer t.release()
@@ -262,7 +265,12 @@ func (l *Log) releaseUnlessSlow(t *transaction) {
 	t.release()
 }
 
-func (t *transaction) discard() { _ = t.conn.Raw(func(any) error { return driver.ErrBadConn }) }
+func (t *transaction) request(statement string) func(context.Context) error {
+	return func(ctx context.Context) error {
+		_, err := t.conn.ExecContext(ctx, statement)
+		return err
+	}
+}
 
 // keepIf takes the connection out of the pool unless a request succeeds in time.
 func (t *transaction) keepIf(limit time.Duration, request func(context.Context) error) bool {
@@ -270,7 +278,7 @@ func (t *transaction) keepIf(limit time.Duration, request func(context.Context) 
 	defer cancel()
 	err := cmp.Or(request(ctx), ctx.Err()) // lib/pq reports no error for a late answer.
 	if err != nil {
-		t.discard()
+		_ = t.conn.Raw(func(any) error { return driver.ErrBadConn })
 	}
 	return err == nil
 }

@@ -75,7 +75,7 @@ type pace struct {
 	// raced is when a transaction last got a rival, unless a quick repeat has since shown that one connection was the cause.
 	// That allows one useless rival a minute, because they only add load if the server is slow.
 	raced moment
-	// backlog is when an append had last queued for long, and renewed is when that has last closed a connection.
+	// backlog is when an append had last queued for long, and renewed is when that has last closed a connection, unless the link has been quick since.
 	backlog, renewed moment
 }
 

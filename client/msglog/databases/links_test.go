@@ -207,7 +207,7 @@ func TestOneSlowOrHungConnectionBlocksNoOtherAppend(t *testing.T) {
 			"a slow upload keeps its numbers":             {1, time.Second, (*link).slowUpload},
 			"a callback hangs on the only connection":     {1, time.Second, (*link).hungCallbackStatement},
 			"the only connection hangs at its handover":   {1, time.Second, (*link).hungHandover},
-			"a backlog renews one connection a minute":    {1, 9 * time.Second, (*link).backlog},
+			"each backlog renews one connection":          {1, 9 * time.Second, (*link).backlog},
 			"a slow void is repeated":                     {8, longGrace, (*link).slowVoid},
 			"a slow failure keeps its connection":         {8, longGrace, (*link).slowFailure},
 			"a repeat gets a longer limit":                {8, time.Second, (*link).slowerThanTheHangLimit},

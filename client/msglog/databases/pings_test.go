@@ -12,6 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
+
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -98,6 +102,29 @@ func (l *link) backlog() {
 
 	appendTo("a", "b", "c", "d", "e", "f")
 	l.hasGivenUp(1)
+
+	l.before.Store(nil)
+	notify.Pause(l.ctx, l.cfg.Grace)
+	appendTo("recovered")
+	l.before.Store(&slowCommits)
+	appendTo("g", "h", "i", "j", "k")
+	l.hasGivenUp(2)
+}
+
+func TestABacklogClosesAConnectionOfAPgxpool(t *testing.T) {
+	d := startPostgreSQL(t)
+	l := newLink(t, d, 1, 9*time.Second)
+	cfg, err := pgxpool.ParseConfig(d.Source)
+	must(t, err)
+	cfg.MaxConns, cfg.ConnConfig.DialFunc, cfg.ConnConfig.DefaultQueryExecMode = 2, l.dial, pgx.QueryExecModeDescribeExec
+	pool, err := pgxpool.NewWithConfig(l.ctx, cfg)
+	must(t, err)
+	defer pool.Close()
+	l.db = stdlib.OpenDBFromPool(pool)
+	defer l.db.Close()
+	l.db.SetMaxOpenConns(1)
+	l.renewLog()
+	l.backlog()
 }
 
 // deaf opens slow connections that fail each ping.
