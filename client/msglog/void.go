@@ -65,10 +65,7 @@ func (hiddenRows) Unwrap() error { return ErrHiddenRow }
 // checkCovered reads numbers back after their voids have met conflicts. If a conflicting row is hidden, the reader would
 // repeat its voids for ever. Its other voids must be rolled back, because it may be looking as the wrong tenant.
 func (l *Log) checkCovered(ctx context.Context, tx *transaction, numbers []span) error {
-	positions := make([]position, len(numbers))
-	for i, n := range numbers {
-		positions[i] = n.position
-	}
+	positions, _ := distinct(numbers, func(n span) position { return n.position })
 	covers, err := l.covered(ctx, tx, positions...)
 	if err != nil {
 		return err
