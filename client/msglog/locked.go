@@ -116,7 +116,7 @@ func (d *delivery) stepAside(ctx context.Context, runs []*run, failure error, tr
 func (d *delivery) deliverWhenUnlocked(ctx context.Context, runs []*run, passed func()) {
 	for start := time.Now(); len(runs) > 0; {
 		part := slices.Clone(randomPart(runs))
-		if d.isLocked(d.inTurn(ctx, part, func() error { return d.try(ctx, nil, trialRows(part, 1<<62)) })) {
+		if d.isLocked(d.inTurn(ctx, part, func() error { return d.try(ctx, nil, trialRows(part, 1<<52)) })) {
 			_ = pause(ctx, start) // If ctx has ended, the next trial fails, and deliver ends the runs.
 			continue
 		}
@@ -130,7 +130,7 @@ func (d *delivery) deliverWhenUnlocked(ctx context.Context, runs []*run, passed 
 // areIDsLocked tells a lock on the runs' IDs from one on their numbers, on the table, or on a row that a trigger
 // changes. A copy of the messages with other IDs first takes all locks that do not depend on those.
 func (l *Log) areIDsLocked(ctx context.Context, runs []*run) bool {
-	copies := trialRows(runs, 1<<61)
+	copies := trialRows(runs, 1<<51)
 	for _, t := range copies {
 		for i, e := range t.entries {
 			if e != nil {
@@ -138,10 +138,11 @@ func (l *Log) areIDsLocked(ctx context.Context, runs []*run) bool {
 			}
 		}
 	}
-	return l.isLocked(l.try(ctx, copies, trialRows(runs, 1<<62)))
+	return l.isLocked(l.try(ctx, copies, trialRows(runs, 1<<52)))
 }
 
 // trialRows returns the runs' rows with one high bit of their numbers flipped, so that they meet no writer's number.
+// They stay below 2^53, which a table may enforce for the sake of JavaScript.
 func trialRows(runs []*run, bit int64) []ticket {
 	tickets := make([]ticket, len(runs))
 	for i, r := range runs {

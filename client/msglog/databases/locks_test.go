@@ -44,6 +44,7 @@ func TestAppendsPassALastingLock(t *testing.T) {
 			"a trigger's lock takes no numbers":  {time.Second, (*link).lockedCounter},
 			"a constraint refuses the trial":     {time.Second, (*link).limitedNumbers},
 			"concurrent duplicates leave no gap": {time.Hour, (*link).concurrentDuplicates},
+			"numbers must fit JavaScript":        {4 * time.Second, (*link).safeIntegers},
 			"a callback panics":                  {time.Second, (*link).panickingCallback},
 			"a duplicate follows a slow range":   {6 * time.Second, (*link).duplicateAfterSlowRange},
 		} {
@@ -299,7 +300,7 @@ func (l *link) lockedCounter() {
 	must(l, err)
 	var trials atomic.Int64 // Only PostgreSQL gets the numbers as text.
 	l.before.Store(new(func(request []byte) {
-		trials.Add(int64(bytes.Count(request, fmt.Append(nil, 1<<61+1))))
+		trials.Add(int64(bytes.Count(request, fmt.Append(nil, 1<<51+1))))
 	}))
 	start := time.Now()
 	time.AfterFunc(2*l.cfg.Grace, func() { _ = holder.Rollback() })
@@ -307,6 +308,11 @@ func (l *link) lockedCounter() {
 	if n := trials.Load(); n > int64(time.Since(start)/(l.cfg.Grace/2)) {
 		l.Errorf("%d trials in %v", n, time.Since(start))
 	}
+}
+
+func (l *link) safeIntegers() {
+	logtest.Exec(l, l.db, "ALTER TABLE "+l.cfg.Table+" ADD CHECK (seq BETWEEN 0 AND 9007199254740991)")
+	l.retriesBesideLock(3, 40)
 }
 
 func (l *link) limitedNumbers() {
