@@ -43,3 +43,23 @@ func TestLateAnswerWithoutAnErrorClosesTheConnection(t *testing.T) {
 		t.Errorf("kept is %v, and %d connections are open", kept, open)
 	}
 }
+
+func TestOnlyAQuickTransactionWithoutABacklogAllowsAnotherRenewal(t *testing.T) {
+	const slow = 5 * time.Minute // That is too quick for a ping.
+	for _, c := range []struct {
+		took            time.Duration
+		backlog, allows bool
+	}{{0, false, true}, {0, true, false}, {slow, false, false}, {slow, true, false}} {
+		log, err := New(nil, Config{Dialect: PostgreSQL, Grace: time.Hour})
+		testenv.Must(t, err)
+		log.pace.renewed.note()
+		if c.backlog {
+			log.pace.backlog.note()
+		}
+		nothing := func() {}
+		log.releaseUnlessSlow(&transaction{began: time.Now().Add(-c.took), abort: nothing, leave: nothing, watch: watch{stop: nothing}})
+		if got := log.pace.renewed.claim(); got != c.allows {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
