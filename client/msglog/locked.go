@@ -116,7 +116,7 @@ func (d *delivery) stepAside(ctx context.Context, runs []*run, failure error, tr
 func (d *delivery) deliverWhenUnlocked(ctx context.Context, runs []*run, passed func()) {
 	for start := time.Now(); len(runs) > 0; {
 		part := slices.Clone(randomPart(runs))
-		if d.isLocked(d.inTurn(ctx, part, func() error { return d.try(ctx, nil, trialRows(part, 1<<52)) })) {
+		if d.isLocked(d.inTurn(ctx, part, func() error { return d.try(ctx, nil, trialRows(part, 2*trialMask)) })) {
 			_ = pause(ctx, start) // If ctx has ended, the next trial fails, and deliver ends the runs.
 			continue
 		}
@@ -130,7 +130,7 @@ func (d *delivery) deliverWhenUnlocked(ctx context.Context, runs []*run, passed 
 // areIDsLocked tells a lock on the runs' IDs from one on their numbers, on the table, or on a row that a trigger
 // changes. A copy of the messages with other IDs first takes all locks that do not depend on those.
 func (l *Log) areIDsLocked(ctx context.Context, runs []*run) bool {
-	copies := trialRows(runs, 1<<51)
+	copies := trialRows(runs, trialMask)
 	for _, t := range copies {
 		for i, e := range t.entries {
 			if e != nil {
@@ -138,16 +138,18 @@ func (l *Log) areIDsLocked(ctx context.Context, runs []*run) bool {
 			}
 		}
 	}
-	return l.isLocked(l.try(ctx, copies, trialRows(runs, 1<<52)))
+	return l.isLocked(l.try(ctx, copies, trialRows(runs, 2*trialMask)))
 }
 
-// trialRows returns the runs' rows with one high bit of their numbers flipped, so that they meet no writer's number.
-// They stay below 2^53, which a table may enforce for the sake of JavaScript.
-func trialRows(runs []*run, bit int64) []ticket {
+// trialMask is irregular, because counters are advanced to round values. Twice it is below 2^53, which a table may enforce.
+const trialMask = 0xb7e15 << 32
+
+// trialRows returns the runs' rows with high bits of their numbers flipped, so that they meet no writer's number.
+func trialRows(runs []*run, mask int64) []ticket {
 	tickets := make([]ticket, len(runs))
 	for i, r := range runs {
 		tickets[i] = r.rows()
-		tickets[i].seq ^= bit
+		tickets[i].seq ^= mask
 		tickets[i].last = tickets[i].seq + r.last - r.seq
 	}
 	return tickets

@@ -39,7 +39,7 @@ const (
 )
 
 type dialect struct {
-	text, blob, tableOptions, ignoreConflicts, sleep string
+	text, blob, tableOptions, ignoreConflicts string
 	// quote surrounds a column's name, and asText is the format that converts a column to text.
 	quote, asText string
 	// probeInsert inserts nothing, but fails wherever a void would. rights names what it needs.
@@ -64,7 +64,7 @@ const insertNothing = "INSERT INTO $T (conversation, seq, last_seq, created_ms) 
 
 var dialects = map[Dialect]*dialect{
 	PostgreSQL: {
-		text: `TEXT COLLATE "C"`, blob: "BYTEA", ignoreConflicts: "ON CONFLICT DO NOTHING", quote: `"`, asText: "CAST(%s AS TEXT)", sleep: "SELECT pg_sleep(1)",
+		text: `TEXT COLLATE "C"`, blob: "BYTEA", ignoreConflicts: "ON CONFLICT DO NOTHING", quote: `"`, asText: "CAST(%s AS TEXT)",
 		probeInsert: "WITH numbers AS (" + insertNothing + "WHERE FALSE ON CONFLICT (conversation, seq) DO NOTHING) " +
 			insertNothing + "WHERE FALSE ON CONFLICT (conversation, message_id) DO NOTHING",
 		rights:         "the right to INSERT",
@@ -74,7 +74,7 @@ var dialects = map[Dialect]*dialect{
 	},
 	MySQL: {
 		text: "VARBINARY(255)", blob: "LONGBLOB", tableOptions: " ENGINE=InnoDB", ignoreConflicts: "ON DUPLICATE KEY UPDATE seq = seq",
-		quote: "`", asText: "CONCAT(%s)", sleep: "DO SLEEP(1)",
+		quote: "`", asText: "CONCAT(%s)",
 		probeInsert: insertNothing + "FROM DUAL WHERE FALSE ON DUPLICATE KEY UPDATE seq = seq",
 		rights:      "the rights to INSERT and UPDATE",
 		// A proxy in front of this server may ignore the idle limit, so the next writer must be able to pass a hung transaction's rows.

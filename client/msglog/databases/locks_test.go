@@ -45,6 +45,7 @@ func TestAppendsPassALastingLock(t *testing.T) {
 			"a constraint refuses the trial":     {time.Second, (*link).limitedNumbers},
 			"concurrent duplicates leave no gap": {time.Hour, (*link).concurrentDuplicates},
 			"numbers must fit JavaScript":        {4 * time.Second, (*link).safeIntegers},
+			"the counter was advanced":           {4 * time.Second, (*link).roundCounter},
 			"a callback panics":                  {time.Second, (*link).panickingCallback},
 			"a duplicate follows a slow range":   {6 * time.Second, (*link).duplicateAfterSlowRange},
 		} {
@@ -300,7 +301,7 @@ func (l *link) lockedCounter() {
 	must(l, err)
 	var trials atomic.Int64 // Only PostgreSQL gets the numbers as text.
 	l.before.Store(new(func(request []byte) {
-		trials.Add(int64(bytes.Count(request, fmt.Append(nil, 1<<51+1))))
+		trials.Add(int64(bytes.Count(request, fmt.Append(nil, 0xb7e15<<32+1))))
 	}))
 	start := time.Now()
 	time.AfterFunc(2*l.cfg.Grace, func() { _ = holder.Rollback() })
@@ -313,6 +314,25 @@ func (l *link) lockedCounter() {
 func (l *link) safeIntegers() {
 	logtest.Exec(l, l.db, "ALTER TABLE "+l.cfg.Table+" ADD CHECK (seq BETWEEN 0 AND 9007199254740991)")
 	l.retriesBesideLock(3, 40)
+}
+
+// The trials must not land on the numbers that the conversation had before.
+func (l *link) roundCounter() {
+	for _, to := range []int64{1 << 51, 1 << 52} {
+		room := fmt.Sprint("room", to)
+		_, err := l.log.Append(l.ctx, room, "old", nil)
+		must(l, err)
+		logtest.Exec(l, l.db, fmt.Sprintf("INSERT INTO %s (conversation, seq, last_seq, created_ms) VALUES ('%s', 2, %d, 0)", l.cfg.Table, room, to))
+		_, err = l.numbers.Advance(l.ctx, client.In("conv", room), to)
+		must(l, err)
+		finish := l.lock(room)
+		wait := l.repeat(l.ctx, 1, entries(room, 3))
+		testenv.Eventually(l, 3*l.cfg.Grace, "the call has voided its numbers", func() bool {
+			rows, _ := l.voids(room)
+			return rows == 1+3
+		})
+		must(l, errors.Join(finish(nil), wait()))
+	}
 }
 
 func (l *link) limitedNumbers() {
