@@ -240,7 +240,10 @@ func (l *Log) end(t *transaction, failure error) error {
 // from a slow statement or commit. At most one is closed per hang limit, because new ones only add to a server's overload.
 func (l *Log) releaseUnlessSlow(t *transaction) {
 	if t.restore != "" { // The idle limit had to stay until now, to cover a COMMIT that never arrives.
-		t.keepIf(min(max(t.idleMax, time.Second), restoreTimeout), t.request(t.restore))
+		t.keepIf(min(max(t.idleMax, time.Second), restoreTimeout), func(ctx context.Context) error {
+			_, err := t.conn.ExecContext(ctx, t.restore)
+			return err
+		})
 	}
 	took, limit := time.Since(t.began), l.stall()/2+3*t.roundTrip
 	switch slow, backlog := took >= l.stall()*3/4, l.pace.backlog.isWithin(l.hungAfter()); {
@@ -249,8 +252,7 @@ func (l *Log) releaseUnlessSlow(t *transaction) {
 		l.pace.renewed.Store(nil) // The link is quick, so the next backlog has another cause.
 	case slow && backlog && l.pace.renewed.claim():
 		// Small delays add up in a queue, and only another connection can show whether the link is the cause.
-		// A pgxpool would reuse a connection that is merely discarded, so the driver has to give it up in a request.
-		go func() { t.keepIf(20*time.Millisecond, t.request(l.dialect.sleep)); t.release() }()
+		go func() { t.discard(); t.release() }()
 		return
 	case took >= 4*limit && !l.pace.suspecting.Swap(true):
 		go func() {
@@ -265,11 +267,12 @@ func (l *Log) releaseUnlessSlow(t *transaction) {
 	t.release()
 }
 
-func (t *transaction) request(statement string) func(context.Context) error {
-	return func(ctx context.Context) error {
-		_, err := t.conn.ExecContext(ctx, statement)
-		return err
-	}
+// discard closes the connection. A pgxpool does so only inside a transaction, and a late cancellation could otherwise hit a commit.
+func (t *transaction) discard() {
+	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond) // The driver then closes it itself.
+	defer cancel()
+	_, _ = t.conn.ExecContext(ctx, "BEGIN")
+	_ = t.conn.Raw(func(any) error { return driver.ErrBadConn })
 }
 
 // keepIf takes the connection out of the pool unless a request succeeds in time.
@@ -278,7 +281,7 @@ func (t *transaction) keepIf(limit time.Duration, request func(context.Context) 
 	defer cancel()
 	err := cmp.Or(request(ctx), ctx.Err()) // lib/pq reports no error for a late answer.
 	if err != nil {
-		_ = t.conn.Raw(func(any) error { return driver.ErrBadConn })
+		t.discard()
 	}
 	return err == nil
 }

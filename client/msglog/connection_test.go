@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"io"
 	"testing"
 	"time"
 
@@ -23,11 +24,12 @@ func TestOnlyConnectionOfAPoolIsReplacedAfterTheGracePeriod(t *testing.T) {
 	}
 }
 
-// unused is a connection that gets no request, and its own connector.
+// unused is a connection that runs no statement, and its own connector.
 type unused struct{ driver.Conn }
 
 func (u unused) Connect(context.Context) (driver.Conn, error) { return u, nil }
 func (unused) Driver() driver.Driver                          { return nil }
+func (unused) Prepare(string) (driver.Stmt, error)            { return nil, io.EOF }
 func (unused) Close() error                                   { return nil }
 
 func TestLateAnswerWithoutAnErrorClosesTheConnection(t *testing.T) {

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgconn/ctxwatch"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 
@@ -111,20 +113,38 @@ func (l *link) backlog() {
 	l.hasGivenUp(2)
 }
 
-func TestABacklogClosesAConnectionOfAPgxpool(t *testing.T) {
+func TestAPgxpoolClosesASlowConnection(t *testing.T) {
 	d := startPostgreSQL(t)
+	t.Run("backlog", func(t *testing.T) { newPooledLink(t, d).backlog() })
+	t.Run("late ping", func(t *testing.T) {
+		l := newPooledLink(t, d)
+		l.before.Store(new(func(request []byte) {
+			if commitRequest.Match(request) || pingRequest.Match(request) {
+				notify.Pause(l.ctx, l.cfg.Grace/3)
+			}
+		}))
+		l.stores(entries("room", 1))
+		l.hasGivenUp(1)
+	})
+}
+
+// newPooledLink uses a pgxpool of which a cancellation closes no connection.
+func newPooledLink(t *testing.T, d database) *link {
 	l := newLink(t, d, 1, 9*time.Second)
 	cfg, err := pgxpool.ParseConfig(d.Source)
 	must(t, err)
+	cfg.ConnConfig.BuildContextWatcherHandler = func(conn *pgconn.PgConn) ctxwatch.Handler {
+		return &pgconn.CancelRequestContextWatcherHandler{Conn: conn, DeadlineDelay: time.Minute}
+	}
 	cfg.MaxConns, cfg.ConnConfig.DialFunc, cfg.ConnConfig.DefaultQueryExecMode = 2, l.dial, pgx.QueryExecModeDescribeExec
 	pool, err := pgxpool.NewWithConfig(l.ctx, cfg)
 	must(t, err)
-	defer pool.Close()
+	t.Cleanup(pool.Close)
 	l.db = stdlib.OpenDBFromPool(pool)
-	defer l.db.Close()
+	t.Cleanup(func() { l.db.Close() })
 	l.db.SetMaxOpenConns(1)
 	l.renewLog()
-	l.backlog()
+	return l
 }
 
 // deaf opens slow connections that fail each ping.
