@@ -90,17 +90,9 @@ func (l *Log) forEach(selection string, spans []span) (query string, args []any)
 		if place > i {
 			s.last = 0
 		}
+		values := [...]any{i, s.conversation, s.seq, s.last}
 		for _, column := range columns {
-			switch column {
-			case "column1":
-				args = append(args, i)
-			case "column2":
-				args = append(args, s.conversation)
-			case "column3":
-				args = append(args, s.seq)
-			default:
-				args = append(args, s.last)
-			}
+			args = append(args, values[column[len("column")]-'1'])
 		}
 	}
 	return repeat(positionColumn.ReplaceAllString(selection, "?"), " UNION ALL ", length), args
