@@ -42,14 +42,6 @@ func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
 	if problems = c.resolveHosts(k, host); problems != nil {
 		return problems
 	}
-	// Replace each port 0 with a free port now, because the two servers need each other's addresses
-	// to start. Hold the ports open until all are chosen, so that none is chosen twice.
-	var reserved []net.Listener
-	defer func() {
-		for _, ln := range reserved {
-			ln.Close()
-		}
-	}()
 	for _, l := range c.listeners() {
 		switch {
 		case *l.listen != "":
@@ -68,14 +60,10 @@ func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
 			problems = append(problems, l.malformed(k))
 			continue
 		}
-		if port == 0 {
-			var ln net.Listener
-			if ln, err = net.Listen("tcp", addr); err == nil {
-				reserved, port = append(reserved, ln), ln.Addr().(*net.TCPAddr).Port
+		if port == 0 { // Choose it now, because the two servers need each other's addresses to start.
+			if port, err = nodeaddr.ReservePort(addr); err != nil {
+				problems = append(problems, k.Problem(l.flag, "%v", err))
 			}
-		}
-		if err != nil {
-			problems = append(problems, k.Problem(l.flag, "%v", err))
 		}
 		*l.listen, *l.advertise = net.JoinHostPort(host, strconv.Itoa(port)), net.JoinHostPort(c.advertiseHost, strconv.Itoa(port))
 	}

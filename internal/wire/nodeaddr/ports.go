@@ -10,9 +10,10 @@ import (
 	"strconv"
 	"sync"
 	"syscall"
+	"time"
 )
 
-// This file allocates loopback ports for development clusters and tests.
+// This file allocates ports for development clusters, tests and nodes that ask for port 0.
 
 // Each process takes its nodes' ports from its own block, below the kernel's ephemeral range. This
 // keeps other processes from taking a node's port while the node restarts.
@@ -114,4 +115,23 @@ func FreePorts(n int) ([]string, error) {
 		addrs = append(addrs, ln.Addr().String())
 	}
 	return addrs, nil
+}
+
+// ReservePort chooses the port of HOST:0 for a listener that opens later. It leaves a connection in TIME_WAIT
+// there, so for a minute the kernel gives the port only to a listener that asks for it by number.
+func ReservePort(addr string) (int, error) {
+	defer delayForks()()
+	ln, err := net.Listen("tcp", addr)
+	if err != nil {
+		return 0, err
+	}
+	defer ln.Close()
+	// A firewall may stop this connection. The port is still free then, although not reserved.
+	if client, err := net.DialTimeout("tcp", ln.Addr().String(), time.Second); err == nil {
+		defer client.Close()
+		if server, err := ln.Accept(); err == nil {
+			server.Close() // The side that closes first enters TIME_WAIT.
+		}
+	}
+	return ln.Addr().(*net.TCPAddr).Port, nil
 }
