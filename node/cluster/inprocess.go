@@ -278,17 +278,12 @@ func anyPort(addr string) string {
 	return net.JoinHostPort(host, "0")
 }
 
-func (c *Cluster) startAlloc(m *member[*node.Alloc], redis, http string) (err error) {
+func (c *Cluster) startAlloc(m *member[*node.Alloc], redis, http string) error {
 	o := &c.opts
-	var lns [3]net.Listener
-	for i, addr := range []string{m.rpcAddr, redis, http} {
-		if addr == "" {
-			continue
-		}
-		if lns[i], err = net.Listen("tcp", addr); err != nil {
-			closeListeners(lns[:i])
-			return fmt.Errorf("allocsvr %s: %w: choose another address, or port 0 for a free one", m.id, err)
-		}
+	listen := func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
+	lns, err := node.ListenAll(listen, m.rpcAddr, redis, http)
+	if err != nil {
+		return fmt.Errorf("allocsvr %s: %w If so, choose another address, or port 0 for a free one", m.id, err)
 	}
 	cfg := node.AllocConfig{
 		Node: m.id, Cluster: o.Name, Addr: reachable(lns[0]), RedisAddr: reachable(lns[1]), HTTPAddr: reachable(lns[2]),
@@ -303,7 +298,7 @@ func (c *Cluster) startAlloc(m *member[*node.Alloc], redis, http string) (err er
 		o.Alloc(&cfg)
 	}
 	if err := os.MkdirAll(cfg.DataDir, 0o755); err != nil {
-		closeListeners(lns[:])
+		closeListeners(lns)
 		return err
 	}
 	n, err := node.StartAlloc(cfg)
