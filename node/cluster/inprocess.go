@@ -257,9 +257,8 @@ func (c *Cluster) AddAlloc(id string) (*node.Alloc, error) { return c.addAlloc(i
 
 func (c *Cluster) addAlloc(id, set string) (*node.Alloc, error) {
 	o := &c.opts
-	first := len(c.allocs) == 0
 	listen, redis, http := o.Listen, o.Redis, o.HTTP
-	if !first {
+	if len(c.allocs) > 0 {
 		listen, redis, http = anyPort(listen), anyPort(redis), anyPort(http)
 	}
 	m := &member[*node.Alloc]{id: id, set: set, rpcAddr: listen}

@@ -126,9 +126,10 @@ func ReservePort(addr string) (int, error) {
 		return 0, err
 	}
 	defer ln.Close()
-	// A firewall may stop this connection. The port is still free then, although not reserved.
+	// A firewall may stop or divert this connection. The port is still free then, although not reserved.
 	if client, err := net.DialTimeout("tcp", ln.Addr().String(), time.Second); err == nil {
 		defer client.Close()
+		_ = ln.(*net.TCPListener).SetDeadline(time.Now().Add(time.Second))
 		if server, err := ln.Accept(); err == nil {
 			server.Close() // The side that closes first enters TIME_WAIT.
 		}
