@@ -282,7 +282,7 @@ func (c *Cluster) startAlloc(m *member[*node.Alloc], redis, http string) error {
 	listen := func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
 	lns, err := node.ListenAll(listen, m.rpcAddr, redis, http)
 	if err != nil {
-		return fmt.Errorf("allocsvr %s: %w If so, choose another address, or port 0 for a free one", m.id, err)
+		return fmt.Errorf("allocsvr %s: %w: choose another address, or port 0 for a free one", m.id, errors.Unwrap(err))
 	}
 	cfg := node.AllocConfig{
 		Node: m.id, Cluster: o.Name, Addr: reachable(lns[0]), RedisAddr: reachable(lns[1]), HTTPAddr: reachable(lns[2]),
