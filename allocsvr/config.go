@@ -121,8 +121,8 @@ type SpaceConfig struct {
 	WindowEntriesMax int
 	// Resident keeps the space's keys in memory until that runs short, and writes a key only when its
 	// step runs out. After a machine loss, a gap then contains the numbers that the key has issued since
-	// that write.
-	Resident bool
+	// that write. If it is nil, spaces of uids are resident, and spaces of names are not.
+	Resident *bool
 }
 
 // Default values for Config.
@@ -229,7 +229,12 @@ func (c *Config) stepsOf(space terms.Space) sections.Steps {
 	return c.Steps
 }
 
-func (c *Config) isResident(space terms.Space) bool { return c.Spaces[space.Name].Resident }
+func (c *Config) isResident(space terms.Space) bool {
+	if own := c.Spaces[space.Name].Resident; own != nil {
+		return *own
+	}
+	return space.Kind == terms.KindUID
+}
 
 func (c *Config) windowsOf(spaces []terms.Space) map[terms.SpaceID]requestid.SpaceOptions {
 	windows := map[terms.SpaceID]requestid.SpaceOptions{}
@@ -248,7 +253,7 @@ func (c *Config) checkSpaces(spaces []terms.Space) error {
 	}
 	for name := range c.Spaces {
 		if !slices.Contains(known, name) {
-			return fmt.Errorf("the configuration of allocsvr %s names space %q, but the cluster has %v: correct space_settings (spaces for a separate AllocSvr)", c.Node, name, known)
+			return fmt.Errorf("the configuration of allocsvr %s names space %q, but the cluster has %v: correct space_settings", c.Node, name, known)
 		}
 	}
 	return nil

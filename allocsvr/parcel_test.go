@@ -13,7 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
 )
 
-func resident(c *Config) { c.Spaces = map[string]SpaceConfig{"uid": {Resident: true}} }
+// resident restores the default settings, with which uid is resident and conv is not.
+func resident(c *Config) { c.Spaces = nil }
 
 func everyUID(i uint64) uint64 { return i }
 

@@ -77,6 +77,8 @@ func (r *rig) boot(name string, change ...func(*Config)) *node {
 		Node: name, Cluster: "test", Addr: name + ":1", Stores: []string{"store-1", "store-2"}, Dial: r.store.Dial(n.net),
 		DialPeer: r.peers.Dial, Region: n.memory, BootID: "boot", Steps: sections.Fixed(100), Clock: clock.Go(),
 		Jitter: func(d time.Duration) time.Duration { return d },
+		// Most tests use uids to check the recording and the eviction of idle keys.
+		Spaces: map[string]SpaceConfig{"uid": {Resident: new(false)}},
 	}
 	for _, c := range change {
 		c(&n.cfg)

@@ -104,7 +104,7 @@ func TestHotKeyNumbersAreAllAccountedForAfterKillAndMachineLoss(t *testing.T) {
 		if node[0] != 'a' {
 			return nil
 		}
-		return map[string]string{"spaces": "['conv:step_policy=adaptive:step_max=5000:step_target=1s']"}
+		return map[string]string{"space_settings": "['conv:step_policy=adaptive:step_max=5000:step_target=1s']"}
 	}
 	f := startProcesses(t, cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 3, Allocs: 2, Settings: settings})
 	var clients []*client.Client

@@ -83,7 +83,7 @@ func TestRequestIDsDeduplicateOverEachProtocol(t *testing.T) {
 		if node[0] != 'a' {
 			return nil
 		}
-		return map[string]string{"spaces": "['conv:request_entries_max=10000']"}
+		return map[string]string{"space_settings": "['conv:request_entries_max=10000']"}
 	}})
 	t.Run("names that are none are refused", func(t *testing.T) { checkNameValidation(t, f) })
 	t.Run("seqctl", func(t *testing.T) { checkSeqctlRequestID(t, f) })

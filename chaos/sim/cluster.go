@@ -199,7 +199,7 @@ func (c *Cluster) startAllocSlowly(id string, slow time.Duration, abort <-chan s
 		Clock: h.clock, Logger: journal.Logger(c.events, id),
 		Dial:     func(addr string) (allocsvr.StoreConn, error) { return c.dialStore(p, addr), nil },
 		DialPeer: func(addr string) (allocsvr.PeerConn, error) { return network.PeerConn(c.net.Dial(p, addr)), nil },
-		Spaces:   map[string]allocsvr.SpaceConfig{terms.DefaultSpace: {Resident: c.opt.resident}},
+		Spaces:   map[string]allocsvr.SpaceConfig{terms.DefaultSpace: {Resident: new(c.opt.resident)}},
 		Bugs:     c.opt.Bugs.Alloc,
 	}
 	if slow > 0 {

@@ -36,10 +36,8 @@ type initPlan struct {
 	join, hosts []string
 	// spaces is the nodes' spaces setting, or nil for its default.
 	spaces []string
-	// resident lists the resident spaces of the cluster that the nodes join.
-	resident []string
-	days     int
-	nodes    []plannedNode
+	days   int
+	nodes  []plannedNode
 }
 
 type plannedNode struct {
@@ -149,7 +147,6 @@ type sharedOptions struct {
 	Data      string   `json:"data"`
 	Hosts     []string `json:"hosts"`
 	Spaces    []string `json:"spaces,omitempty"`
-	Resident  []string `json:"resident,omitempty"`
 	BackupURL string   `json:"backup_url,omitempty"`
 }
 
@@ -173,7 +170,7 @@ func (p *initPlan) inherit(fs *pflag.FlagSet) error {
 	if err := cmp.Or(err, json.Unmarshal(text, &first)); err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
-	p.spaces, p.resident = first.Spaces, first.Resident
+	p.spaces = first.Spaces
 	if !fs.Changed("data") {
 		p.data = first.Data
 	}

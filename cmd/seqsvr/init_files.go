@@ -16,7 +16,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 const (
@@ -100,7 +99,7 @@ func (p *initPlan) stage(staging string) error {
 		if err != nil {
 			return err
 		}
-		options, _ := json.Marshal(sharedOptions{p.data, p.hosts, p.spaces, p.residentSpaces(), p.backupURL}) // marshaling strings cannot fail
+		options, _ := json.Marshal(sharedOptions{p.data, p.hosts, p.spaces, p.backupURL}) // marshaling strings cannot fail
 		if err := (folder{"ca.crt": pem.Cert, "ca.key": pem.Key, optionsFile: options}).write(dir); err != nil {
 			return err
 		}
@@ -155,30 +154,11 @@ func (p *initPlan) nodeFolder(ca *certs.Authority, n plannedNode) (folder, error
 	var yaml bytes.Buffer
 	err = template.Must(template.New(configFile).Funcs(template.FuncMap{"quote": strconv.Quote}).Parse(configTemplate)).Execute(&yaml, map[string]any{
 		"Cluster": ca.Cluster(), "Name": n.Name, "Addr": n.Addr, "RedisPort": n.RedisPort(), "HTTPPort": n.HTTPPort(),
-		"Spaces": p.spaces, "Resident": p.residentSpaces(), "NewCluster": p.newCluster(),
+		"Spaces": p.spaces, "NewCluster": p.newCluster(),
 		"Set": p.set, "Directory": p.directory, "Peers": peers, "Join": p.joinTargets(n), "Data": filepath.Join(p.data, n.Name), "Backups": filepath.Join(p.data, backupDir),
 		"BackupURL": p.backupURL,
 	})
 	return folder{configFile: yaml.Bytes(), n.Name + ".crt": pem.Cert, n.Name + ".key": pem.Key}, err
-}
-
-// residentSpaces returns the spaces that the nodes keep in memory. A node that joins gets the setting
-// only if the first nodes did, so that a cluster from an earlier release keeps its behaviour.
-func (p *initPlan) residentSpaces() []string {
-	if !p.newCluster() {
-		return p.resident
-	}
-	spaces := terms.DefaultSpaceTexts()
-	if p.spaces != nil {
-		spaces, _ = terms.ParseSpaces(p.spaces) // check has validated them
-	}
-	var names []string
-	for _, sp := range spaces {
-		if sp.Kind == terms.KindUID && !sp.Exact {
-			names = append(names, sp.Name)
-		}
-	}
-	return names
 }
 
 // joinTargets returns the addresses through which node n joins the cluster. They include the other

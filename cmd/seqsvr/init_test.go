@@ -70,24 +70,6 @@ func TestJoiningNodesInheritOptionsOfInitialClusterSetup(t *testing.T) {
 	}
 }
 
-func TestInitMakesOrdinaryUIDSpacesResident(t *testing.T) {
-	t.Chdir(t.TempDir())
-	expect(t, 0, "init --nodes n1=seq-0.invalid --out default")
-	expect(t, 0, "run --check-config --config default/n1/seqsvr.yaml", "uid:resident=true", "resident")
-	expect(t, 0, "init --nodes n1=seq-0.invalid --spaces inbox:uid,conv:name,orders:uid:exact --out own")
-	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out own")
-	for _, node := range []string{"n1", "n2"} {
-		expect(t, 0, "run --check-config --config own/"+node+"/seqsvr.yaml", "inbox:resident=true", "resident")
-	}
-
-	// A cluster from an earlier release has no resident space, so a node that joins it gets none.
-	noError(t, os.WriteFile(filepath.Join("default", caDir, optionsFile), []byte(`{"data":"d"}`), 0o600))
-	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out default")
-	if config, err := os.ReadFile("default/n2/seqsvr.yaml"); err != nil || bytes.Contains(config, []byte("resident")) {
-		t.Errorf("%v:\n%s", err, config)
-	}
-}
-
 func TestInitChatSetsUpConversationsAndInboxes(t *testing.T) {
 	t.Chdir(t.TempDir())
 	expect(t, 0, "init --chat --nodes n1=seq-0.invalid --out c", "in space conv, not", `redis_databases: ["0=uid+chat"]`)
@@ -95,7 +77,7 @@ func TestInitChatSetsUpConversationsAndInboxes(t *testing.T) {
 	expect(t, 2, "init --chat --spaces uid:uid --nodes n1=seq-0.invalid --out d", "cannot be combined")
 	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out c")
 	for _, node := range []string{"n1", "n2"} {
-		expect(t, 0, "run --check-config --config c/"+node+"/seqsvr.yaml", "chat:name:exact", "conv:name:exact", "uid:resident=true")
+		expect(t, 0, "run --check-config --config c/"+node+"/seqsvr.yaml", "chat:name:exact", "conv:name:exact")
 	}
 }
 

@@ -1,46 +1,29 @@
 package health
 
 import (
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 const (
-	residentDiffers  Kind = "resident_differs"
 	residentEvicting Kind = "resident_evicting"
 	arenaNoSpare     Kind = "arena_no_spare"
 )
 
-const enlargeArenas = "Increase arena_max_mb and restart the nodes in turn, or add a node."
+const enlargeArenas = "Increase arena_max_mb and restart the nodes in turn, or add a node. If most keys are never used again, set resident=false in space_settings."
 
 func (s *inspection) checkResidentSpaces() {
 	// A node that has not reported to this leader yet says nothing about its spaces.
 	known := slices.DeleteFunc(slices.Clone(s.Allocs), func(n *seqpb.AllocStatus) bool { return n.Report.GetArenaCapacityBytes() == 0 })
-	resident, others := map[string][]string{}, map[string][]string{}
 	for _, n := range known {
 		for _, sp := range n.Steps {
-			if sp.Resident {
-				resident[sp.Space] = append(resident[sp.Space], n.Id)
-			} else {
-				others[sp.Space] = append(others[sp.Space], n.Id)
-			}
 			if sp.Evicting {
 				s.add(Problem{
 					Kind: residentEvicting, Node: n.Id, Command: s.restartCommand(n.Id),
 					Why: "Its arena is too small, so those keys cost two store writes when they are used. " + enlargeArenas,
 				}, "%s evicts keys of the resident space %s", n.Id, sp.Space)
 			}
-		}
-	}
-	for _, space := range slices.Sorted(maps.Keys(resident)) {
-		if len(others[space]) > 0 {
-			s.add(Problem{
-				Kind: residentDiffers, Command: s.restartCommand(others[space][0]),
-				Why: "Its writes and gaps depend on which node has a key. Give all nodes the same setting, and restart them in turn.",
-			}, "Set %s: space %s is resident on %s, but not on %s", s.Name, space, strings.Join(resident[space], ", "), strings.Join(others[space], ", "))
 		}
 	}
 	if len(known) == len(s.Allocs) && s.Moving == 0 { // A moving section is in two arenas.

@@ -16,7 +16,7 @@ func TestResidentSpacesAreCheckedAcrossNodes(t *testing.T) {
 		"more keys":             {func(n *seqpb.AllocStatus) { n.Report.ArenaResidentBytes += 2 }, []Kind{arenaNoSpare}},
 		"one smaller arena":     {func(n *seqpb.AllocStatus) { n.Report.ArenaCapacityBytes-- }, []Kind{arenaNoSpare}},
 		"a drain":               {func(n *seqpb.AllocStatus) { n.State, n.Report.ArenaResidentBytes = "draining", 700<<20 }, nil},
-		"another setting":       {func(n *seqpb.AllocStatus) { n.Steps[0].Resident = false }, []Kind{residentDiffers}},
+		"another setting":       {func(n *seqpb.AllocStatus) { n.Steps[0].Resident = false }, nil},
 		"evictions":             {func(n *seqpb.AllocStatus) { n.Steps[0].Evicting = true }, []Kind{residentEvicting}},
 		"an older release":      {func(n *seqpb.AllocStatus) { n.Report, n.Steps[0].Resident = nil, false }, nil},
 	} {

@@ -42,7 +42,6 @@ type AllocSvr struct {
 	HTTPAllowedHosts            []string
 	Steps                       Steps
 	Requests                    Requests
-	Spaces                      []string
 	Security                    Security
 	Log                         Log
 	// RedisDatabases is the setting redis_databases, parsed.
@@ -50,8 +49,9 @@ type AllocSvr struct {
 	redisDatabases []string
 
 	RedisIgnoreLifetimes bool
-	// SpaceSettings is the parsed form of Spaces.
-	SpaceSettings map[string]allocsvr.SpaceConfig
+	// SpaceSettings is the setting space_settings, parsed.
+	SpaceSettings     map[string]allocsvr.SpaceConfig
+	spaceSettingTexts []string
 	// AdminOnRPC is the parsed admin_on_rpc setting. It is nil if the setting is "auto".
 	AdminOnRPC *bool
 	adminOnRPC string
@@ -75,11 +75,11 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.IntVar(&c.ArenaMaxMB, "arena-max-mb", 0, "arena limit in MB, further limited by its file system; 0 for 1024, or half of the cgroup's memory limit if that is less")
 	fs.IntVar(&c.ArenaHighWater, "arena-high-water", allocsvr.DefaultArenaHighWater, "arena usage in percent above which the least recently used keys are evicted; 0 disables this, and a full arena refuses new keys")
 	fs.BoolVar(&c.ArenaHugePages, "arena-huge-pages", false, "use 2 MB huge pages for the arena: faster with millions of keys, but a call may wait while the kernel allocates one")
-	fs.DurationVar(&c.IdleAfter, "idle-after", allocsvr.DefaultIdleAfter, "evict keys that have been idle for this long; 0 for never")
+	fs.DurationVar(&c.IdleAfter, "idle-after", allocsvr.DefaultIdleAfter, "evict keys that have been idle for this long, unless their space is resident; 0 for never")
 	fs.StringVar(&c.Data, "data", "", "directory for the cached routes and user list; empty for none")
 	c.Steps.Declare(fs)
 	c.Requests.declare(fs)
-	fs.StringSliceVar(&c.Spaces, "spaces", nil, "per-space settings, each NAME:KEY=VALUE[:KEY=VALUE…]: resident=true, which keeps idle keys in memory and writes a key only when its step runs out, and overrides of step_…, request_window and request_entries_max")
+	fs.StringSliceVar(&c.spaceSettingTexts, "space-settings", nil, "per-space settings, each NAME:KEY=VALUE[:KEY=VALUE…]: overrides of step_…, request_window and request_entries_max, and resident=true or false, which says whether idle keys stay in memory, unwritten (default: true for uids, false for names)")
 	fs.Uint32Var(&c.MaxN, "max-n", allocsvr.DefaultMaxN, "maximum numbers per key in one request")
 	fs.IntVar(&c.MaxBatchKeys, "max-batch-keys", allocsvr.DefaultMaxBatchKeys, "maximum keys in one request; HTTP limits the size of the body instead")
 	fs.IntVar(&c.MaxInFlight, "max-in-flight", allocsvr.DefaultMaxInFlight, "maximum waiting requests; a request with many keys counts as several")
@@ -151,7 +151,7 @@ func (c *AllocSvr) Check(k *Keys) error {
 	add(c.Steps.Check(func(key, format string, a ...any) error { return k.Problem(flagOf(key), format, a...) })...)
 	add(c.Requests.check(func(key, format string, a ...any) error { return k.Problem(flagOf(key), format, a...) })...)
 	if c.SpaceSettings, err = c.parseSpaceSettings(); err != nil {
-		add(k.Problem("spaces", "%v", err))
+		add(k.Problem("space-settings", "%v", err))
 	}
 	if err := allocsvr.CheckMaxN(c.MaxN); err != nil {
 		add(k.Problem("max-n", "%v", err))

@@ -68,7 +68,6 @@ func (c *Combined) Declare(fs *pflag.FlagSet) {
 	c.storeFlags = pflag.NewFlagSet("", pflag.ContinueOnError)
 	c.Alloc.Declare(allocFlags)
 	c.Store.Declare(c.storeFlags)
-	allocFlags.Lookup("spaces").Name = "space-settings"
 	for _, tier := range []*pflag.FlagSet{allocFlags, c.storeFlags} {
 		tier.VisitAll(func(f *pflag.Flag) {
 			if !isDerived(f.Name) && fs.Lookup(f.Name) == nil {
@@ -163,7 +162,7 @@ func (c *Combined) mirrorSharedKeys(k *Keys) (err error) {
 func (c *Combined) allocKeys(k *Keys) *Keys {
 	names := map[string]string{
 		"rpc-listen": "listen", "redis-listen": "redis", "http-listen": "http",
-		"spaces": "space-settings", "arena": "arena-dir", "stores": "peers",
+		"arena": "arena-dir", "stores": "peers",
 	}
 	if c.tlsDir != "" && !k.given("tls-cert") {
 		names["tls-cert"] = "tls-dir"

@@ -94,44 +94,46 @@ func TestConfigurationErrorsIncludeLocationSettingAndReason(t *testing.T) {
 		"store twice":    {&AllocSvr{}, "node: a1\nstores: [h:1, h:1]\n", nil, nil, []string{"FILE:2: stores", "twice"}},
 		"several at once": {&AllocSvr{}, "stores: [h]\nstep: 0\n", nil, []string{"--log-level=loud"},
 			[]string{"not set: node", "FILE:1: stores", "FILE:2: step: 0", "--log-level: log_level"}},
-		"unknown policy":     {&AllocSvr{}, goodAlloc + "step_policy: clever\n", nil, nil, []string{`FILE:3: step_policy: "clever": want auto, fixed or adaptive`}},
-		"max_n too large":    {&AllocSvr{}, goodAlloc + "max_n: 2147483648\n", nil, nil, []string{"FILE:3: max_n: 2147483648 is outside"}},
-		"steps crossed":      {&AllocSvr{}, goodAlloc + "step_min: 20\nstep_max: 10\n", nil, nil, []string{"FILE:3: step_min: 20 is outside [1, step_max = 10]"}},
-		"step too large":     {&AllocSvr{}, goodAlloc + "step_max: 4294967296\n", nil, nil, []string{"FILE:3: step_max: 4294967296 is outside"}},
-		"no target":          {&AllocSvr{}, goodAlloc + "step_target: 0s\n", nil, nil, []string{"FILE:3: step_target: 0s is outside"}},
-		"no window":          {&AllocSvr{}, goodAlloc + "request_window: 0s\n", nil, nil, []string{"FILE:3: request_window: 0s is outside"}},
-		"bad admin_on_rpc":   {&AllocSvr{}, goodAlloc + "admin_on_rpc: maybe\n", nil, nil, []string{"FILE:3: admin_on_rpc", "true, false or auto"}},
-		"nothing in flight":  {&AllocSvr{}, goodAlloc + "max_keys_in_flight: 0\n", nil, nil, []string{"FILE:3: max_keys_in_flight"}},
-		"nothing watched":    {&AllocSvr{}, goodAlloc + "max_watched_keys: 0\n", nil, nil, []string{"FILE:3: max_watched_keys: must be at least 1"}},
-		"too few entries":    {&AllocSvr{}, goodAlloc + "request_entries_max: 1\n", nil, nil, []string{"FILE:3: request_entries_max: 1 is outside"}},
-		"space alone":        {&AllocSvr{}, goodAlloc + "spaces: [conv]\n", nil, nil, []string{`FILE:3: spaces: "conv": want NAME:KEY=VALUE`}},
-		"setting twice":      {&AllocSvr{}, goodAlloc + "spaces: ['conv:step=5', 'conv:step=6']\n", nil, nil, []string{"FILE:3: spaces", "each name once"}},
-		"space key":          {&AllocSvr{}, goodAlloc + "spaces: ['conv:max_n=5']\n", nil, nil, []string{`"max_n" is not a per-space setting: want step_policy`}},
-		"space key as flag":  {&AllocSvr{}, goodAlloc + "spaces: ['conv:step-min=5']\n", nil, nil, []string{`"step-min" is not a per-space setting`}},
-		"space key twice":    {&AllocSvr{}, goodAlloc + "spaces: ['conv:step=5:step=6']\n", nil, nil, []string{"step is given twice"}},
-		"space value":        {&AllocSvr{}, goodAlloc + "spaces: ['conv:request_window=20']\n", nil, nil, []string{`request_window: "20" is not a valid duration`}},
-		"space out of range": {&AllocSvr{}, goodAlloc + "spaces: ['conv:step=0']\n", nil, nil, []string{"step: 0 is outside"}},
-		"space without use":  {&AllocSvr{}, goodAlloc + "step_policy: fixed\nspaces: ['conv:step_max=500']\n", nil, nil, []string{"step_max and step_target require step_policy=adaptive"}},
-		"space of both":      {&AllocSvr{}, goodAlloc + "spaces: ['conv:step=500:step_max=500']\n", nil, nil, []string{"step_max and step_target require step_policy=adaptive"}},
-		"space of no use":    {&AllocSvr{}, goodAlloc + "step_policy: adaptive\nspaces: ['conv:step=500']\n", nil, nil, []string{"step requires step_policy=fixed"}},
-		"open to others":     {&AllocSvr{}, goodAlloc + "http_listen: 10.0.0.1:7180\n", nil, nil, []string{"FILE:3: http_listen", "without TLS and users", "tls_cert", "insecure: true"}},
-		"open stores":        {&StoreSvr{}, goodStore + "raft_listen: ':7120'\nraft_advertise: 127.0.0.1:7120\n", nil, nil, []string{"FILE:3: raft_listen", "insecure: true"}},
-		"half a certificate": {&StoreSvr{}, goodStore + "tls_cert: s1.crt\ntls_ca: ca.crt\n", nil, nil, []string{"not set: tls_key: must be given"}},
-		"missing peers":      {&StoreSvr{}, goodStore + "bootstrap: true\n", nil, nil, []string{"not set: peers: bootstrap needs them"}},
-		"not among peers":    {&StoreSvr{}, "node: s9\ndata: /d\n" + three, nil, nil, []string{`FILE:1: node: "s9" is not among the peers`}},
-		"peer of other addr": {&StoreSvr{}, goodStore + three + "raft_listen: h:9\nrpc_listen: h:2\n", nil, nil, []string{`FILE:3: peers: "s1=h:1/h:2": this node's raft_advertise is "h:9"`}},
-		"peer twice":         {&StoreSvr{}, goodStore + "raft_listen: h:1\nrpc_listen: h:2\npeers: [s1=h:1/h:2, s2=h:1/h:4]\n", nil, nil, []string{"address h:1 is also used by"}},
-		"bad directory":      {&StoreSvr{}, goodStore + "directory: [h:1, h:1, nonsense]\nfreeze_timeout: 1ms\npart_keys: 0\n", nil, nil, []string{"directory: h:1 is listed twice", `directory: "nonsense" is not HOST:PORT`, "freeze_timeout", "part_keys: 0 is outside"}},
-		"peer ID twice":      {&StoreSvr{}, goodStore + "raft_listen: h:1\nrpc_listen: h:2\npeers: [s1=h:1/h:2, s2=h:3/h:4, s2=h:5/h:6]\n", nil, nil, []string{`peers: "s2" is listed twice`}},
-		"high water":         {&AllocSvr{}, "node: a1\nstores: [h:1]\narena_high_water: 101\n", nil, nil, []string{"arena_high_water: 101 is outside [0, 100]"}},
-		"malformed peer":     {&StoreSvr{}, goodStore + "peers: [s1=h:1]\n", nil, nil, []string{"want ID=RAFT_ADDR/RPC_ADDR"}},
-		"port 0":             {&StoreSvr{}, goodStore + "rpc_listen: 127.0.0.1:0\n", nil, nil, []string{"FILE:3: rpc_listen", "stay the same"}},
-		"space twice":        {&StoreSvr{}, goodStore + "spaces: [uid:uid, uid:name]\n", nil, nil, []string{"FILE:3: spaces", `"uid" is listed before`}},
-		"unknown kind":       {&StoreSvr{}, goodStore + "spaces: [uid:int]\n", nil, nil, []string{"want uid or name"}},
-		"short log":          {&StoreSvr{}, goodStore + "trailing_logs: 100\n", nil, nil, []string{"trailing_logs: must be at least 512"}},
-		"slow elections":     {&StoreSvr{}, goodStore + "lease_ttl: 1s\nraft_timeout: 300ms\n", nil, nil, []string{"FILE:4: raft_timeout: 300ms is more than 200ms, a fifth of the lease_ttl of 1s"}},
-		"short lease":        {&StoreSvr{}, goodStore + "lease_ttl: 1ms\n", nil, nil, []string{"FILE:3: lease_ttl: 1ms is below"}},
-		"bad name":           {&StoreSvr{}, "node: s 1\ndata: /d\n", nil, nil, []string{"FILE:1: node", "only letters"}},
+		"unknown policy":       {&AllocSvr{}, goodAlloc + "step_policy: clever\n", nil, nil, []string{`FILE:3: step_policy: "clever": want auto, fixed or adaptive`}},
+		"max_n too large":      {&AllocSvr{}, goodAlloc + "max_n: 2147483648\n", nil, nil, []string{"FILE:3: max_n: 2147483648 is outside"}},
+		"steps crossed":        {&AllocSvr{}, goodAlloc + "step_min: 20\nstep_max: 10\n", nil, nil, []string{"FILE:3: step_min: 20 is outside [1, step_max = 10]"}},
+		"step too large":       {&AllocSvr{}, goodAlloc + "step_max: 4294967296\n", nil, nil, []string{"FILE:3: step_max: 4294967296 is outside"}},
+		"no target":            {&AllocSvr{}, goodAlloc + "step_target: 0s\n", nil, nil, []string{"FILE:3: step_target: 0s is outside"}},
+		"no window":            {&AllocSvr{}, goodAlloc + "request_window: 0s\n", nil, nil, []string{"FILE:3: request_window: 0s is outside"}},
+		"bad admin_on_rpc":     {&AllocSvr{}, goodAlloc + "admin_on_rpc: maybe\n", nil, nil, []string{"FILE:3: admin_on_rpc", "true, false or auto"}},
+		"nothing in flight":    {&AllocSvr{}, goodAlloc + "max_keys_in_flight: 0\n", nil, nil, []string{"FILE:3: max_keys_in_flight"}},
+		"nothing watched":      {&AllocSvr{}, goodAlloc + "max_watched_keys: 0\n", nil, nil, []string{"FILE:3: max_watched_keys: must be at least 1"}},
+		"too few entries":      {&AllocSvr{}, goodAlloc + "request_entries_max: 1\n", nil, nil, []string{"FILE:3: request_entries_max: 1 is outside"}},
+		"spaces in a file":     {&AllocSvr{}, goodAlloc + "spaces: ['uid:step=5']\n", nil, nil, []string{`FILE:3: unknown key "spaces": did you mean "space_settings"?`}},
+		"spaces as a variable": {&AllocSvr{}, goodAlloc, map[string]string{"SEQ_SPACES": "uid:step=5"}, nil, []string{"did you mean SEQ_SPACE_SETTINGS?"}},
+		"space alone":          {&AllocSvr{}, goodAlloc + "space_settings: [conv]\n", nil, nil, []string{`FILE:3: space_settings: "conv": want NAME:KEY=VALUE`}},
+		"setting twice":        {&AllocSvr{}, goodAlloc + "space_settings: ['conv:step=5', 'conv:step=6']\n", nil, nil, []string{"FILE:3: space_settings", "each name once"}},
+		"space key":            {&AllocSvr{}, goodAlloc + "space_settings: ['conv:max_n=5']\n", nil, nil, []string{`"max_n" is not a per-space setting: want step_policy`}},
+		"space key as flag":    {&AllocSvr{}, goodAlloc + "space_settings: ['conv:step-min=5']\n", nil, nil, []string{`"step-min" is not a per-space setting`}},
+		"space key twice":      {&AllocSvr{}, goodAlloc + "space_settings: ['conv:step=5:step=6']\n", nil, nil, []string{"step is given twice"}},
+		"space value":          {&AllocSvr{}, goodAlloc + "space_settings: ['conv:request_window=20']\n", nil, nil, []string{`request_window: "20" is not a valid duration`}},
+		"space out of range":   {&AllocSvr{}, goodAlloc + "space_settings: ['conv:step=0']\n", nil, nil, []string{"step: 0 is outside"}},
+		"space without use":    {&AllocSvr{}, goodAlloc + "step_policy: fixed\nspace_settings: ['conv:step_max=500']\n", nil, nil, []string{"step_max and step_target require step_policy=adaptive"}},
+		"space of both":        {&AllocSvr{}, goodAlloc + "space_settings: ['conv:step=500:step_max=500']\n", nil, nil, []string{"step_max and step_target require step_policy=adaptive"}},
+		"space of no use":      {&AllocSvr{}, goodAlloc + "step_policy: adaptive\nspace_settings: ['conv:step=500']\n", nil, nil, []string{"step requires step_policy=fixed"}},
+		"open to others":       {&AllocSvr{}, goodAlloc + "http_listen: 10.0.0.1:7180\n", nil, nil, []string{"FILE:3: http_listen", "without TLS and users", "tls_cert", "insecure: true"}},
+		"open stores":          {&StoreSvr{}, goodStore + "raft_listen: ':7120'\nraft_advertise: 127.0.0.1:7120\n", nil, nil, []string{"FILE:3: raft_listen", "insecure: true"}},
+		"half a certificate":   {&StoreSvr{}, goodStore + "tls_cert: s1.crt\ntls_ca: ca.crt\n", nil, nil, []string{"not set: tls_key: must be given"}},
+		"missing peers":        {&StoreSvr{}, goodStore + "bootstrap: true\n", nil, nil, []string{"not set: peers: bootstrap needs them"}},
+		"not among peers":      {&StoreSvr{}, "node: s9\ndata: /d\n" + three, nil, nil, []string{`FILE:1: node: "s9" is not among the peers`}},
+		"peer of other addr":   {&StoreSvr{}, goodStore + three + "raft_listen: h:9\nrpc_listen: h:2\n", nil, nil, []string{`FILE:3: peers: "s1=h:1/h:2": this node's raft_advertise is "h:9"`}},
+		"peer twice":           {&StoreSvr{}, goodStore + "raft_listen: h:1\nrpc_listen: h:2\npeers: [s1=h:1/h:2, s2=h:1/h:4]\n", nil, nil, []string{"address h:1 is also used by"}},
+		"bad directory":        {&StoreSvr{}, goodStore + "directory: [h:1, h:1, nonsense]\nfreeze_timeout: 1ms\npart_keys: 0\n", nil, nil, []string{"directory: h:1 is listed twice", `directory: "nonsense" is not HOST:PORT`, "freeze_timeout", "part_keys: 0 is outside"}},
+		"peer ID twice":        {&StoreSvr{}, goodStore + "raft_listen: h:1\nrpc_listen: h:2\npeers: [s1=h:1/h:2, s2=h:3/h:4, s2=h:5/h:6]\n", nil, nil, []string{`peers: "s2" is listed twice`}},
+		"high water":           {&AllocSvr{}, "node: a1\nstores: [h:1]\narena_high_water: 101\n", nil, nil, []string{"arena_high_water: 101 is outside [0, 100]"}},
+		"malformed peer":       {&StoreSvr{}, goodStore + "peers: [s1=h:1]\n", nil, nil, []string{"want ID=RAFT_ADDR/RPC_ADDR"}},
+		"port 0":               {&StoreSvr{}, goodStore + "rpc_listen: 127.0.0.1:0\n", nil, nil, []string{"FILE:3: rpc_listen", "stay the same"}},
+		"space twice":          {&StoreSvr{}, goodStore + "spaces: [uid:uid, uid:name]\n", nil, nil, []string{"FILE:3: spaces", `"uid" is listed before`}},
+		"unknown kind":         {&StoreSvr{}, goodStore + "spaces: [uid:int]\n", nil, nil, []string{"want uid or name"}},
+		"short log":            {&StoreSvr{}, goodStore + "trailing_logs: 100\n", nil, nil, []string{"trailing_logs: must be at least 512"}},
+		"slow elections":       {&StoreSvr{}, goodStore + "lease_ttl: 1s\nraft_timeout: 300ms\n", nil, nil, []string{"FILE:4: raft_timeout: 300ms is more than 200ms, a fifth of the lease_ttl of 1s"}},
+		"short lease":          {&StoreSvr{}, goodStore + "lease_ttl: 1ms\n", nil, nil, []string{"FILE:3: lease_ttl: 1ms is below"}},
+		"bad name":             {&StoreSvr{}, "node: s 1\ndata: /d\n", nil, nil, []string{"FILE:1: node", "only letters"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, path, err := load(t, c.conf, c.file, c.env, c.args...)
@@ -207,11 +209,13 @@ func TestEveryFlagHasHelpTextAndLowercaseName(t *testing.T) {
 func TestSpaceInheritsUnsetSettingsFromNode(t *testing.T) {
 	var c AllocSvr
 	_, _, err := load(t, &c, goodAlloc+`step_max: 5000
-spaces:
+space_settings:
   - conv:step_policy=adaptive:step_min=20:step_target=1h
   - uid:request_window=1h:request_entries_max=5000
   - quick:step_max=100
   - slow:step=5
+  - users:resident=false
+  - rooms:resident=true
 `, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -222,6 +226,11 @@ spaces:
 	}
 	if got := c.SpaceSettings["uid"]; got != (allocsvr.SpaceConfig{Window: time.Hour, WindowEntriesMax: 5000}) {
 		t.Errorf("uid, whose steps are the node's: %+v", got)
+	}
+	for space, want := range map[string]bool{"users": false, "rooms": true} {
+		if got := c.SpaceSettings[space].Resident; got == nil || *got != want {
+			t.Errorf("%s: resident is %v, want %v", space, got, want)
+		}
 	}
 	if got := c.SpaceSettings["quick"].Steps; got != (sections.Steps{Adaptive: true, Min: 10, Max: 100, Target: 10 * time.Minute}) {
 		t.Errorf("quick: %+v", got)

@@ -85,6 +85,10 @@ func (k *Keys) Load(file string, lookupEnv func(string) (string, bool)) error {
 			problems = append(problems, k.Problem(f.Name, "%v", reason(f, v, err)))
 		}
 	})
+	// Other unknown variables are ignored, but this one would silently change the steps.
+	if _, set := lookupEnv(EnvName("spaces")); set && k.lacksSpaces() {
+		problems = append(problems, fmt.Errorf("%s is not a setting of an AllocSvr: did you mean %s?", EnvName("spaces"), EnvName("space-settings")))
+	}
 	if k.file = file; file != "" {
 		problems = append(problems, k.loadFile(file)...)
 	}
@@ -282,8 +286,16 @@ func (k *Keys) absolutePaths(flags ...string) error {
 	return nil
 }
 
+// lacksSpaces reports whether these are the settings of a separate AllocSvr, which can tune spaces but not declare them.
+func (k *Keys) lacksSpaces() bool {
+	return k.fs.Lookup("spaces") == nil && k.fs.Lookup("space-settings") != nil
+}
+
 // suggest returns a "did you mean" hint for an unknown key, or "" if no key is similar.
 func (k *Keys) suggest(key string) string {
+	if key == "spaces" && k.lacksSpaces() {
+		return `: did you mean "space_settings"?`
+	}
 	best, bestDistance := "", 3
 	k.fs.VisitAll(func(f *pflag.Flag) {
 		if d := levenshtein.ComputeDistance(fileKey(f.Name), key); d < bestDistance {

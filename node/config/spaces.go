@@ -14,7 +14,7 @@ import (
 // node's values.
 func (c *AllocSvr) parseSpaceSettings() (map[string]allocsvr.SpaceConfig, error) {
 	all := map[string]allocsvr.SpaceConfig{}
-	for _, text := range c.Spaces {
+	for _, text := range c.spaceSettingTexts {
 		parts := strings.Split(text, ":")
 		if len(parts) < 2 {
 			return nil, fmt.Errorf("%q: want NAME:KEY=VALUE[:KEY=VALUE…]", text)
@@ -39,7 +39,7 @@ func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, er
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	steps.Declare(fs)
 	requests.declare(fs)
-	fs.BoolVar(&sp.Resident, "resident", false, "")
+	resident := fs.Bool("resident", false, "")
 	steps, requests = c.Steps, c.Requests // declaring the flags reset both to their defaults
 	changed := map[string]bool{}
 	for _, s := range settings {
@@ -79,6 +79,9 @@ func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, er
 		return sp, errors.New("step requires step_policy=fixed, but this space has adaptive steps")
 	case steps.Policy != policyAuto:
 		sp.Steps, _ = steps.Rules()
+	}
+	if changed["resident"] {
+		sp.Resident = resident
 	}
 	if changed["request_window"] {
 		sp.Window = requests.Window

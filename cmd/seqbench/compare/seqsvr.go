@@ -75,9 +75,6 @@ func (s *seqsvrCluster) start(ctx context.Context) (err error) {
 		} else {
 			args = append(args, "--spaces", client.DefaultSpace+":uid,"+space+":name")
 		}
-		if !s.exact && box.runsUsers() {
-			args = append(args, "--space-settings", client.DefaultSpace+":resident=true")
-		}
 		if s.tls.CA != "" {
 			args = append(args, "--tls-dir", box.file("tls", name), "--initial-admin", "admin")
 		}

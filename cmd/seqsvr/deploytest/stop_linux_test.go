@@ -189,7 +189,7 @@ func TestStopsWithMillionsOfKeysSkipNothingAndWriteNoKey(t *testing.T) {
 	newSerialShell(t).isolate(func(n *network) {
 		for i := 1; i <= 3; i++ {
 			n.nodes = append(n.nodes, n.start(on(fmt.Sprint("10.0.0.", i), fmt.Sprintf(
-				"seqsvr run --insecure --data /var/lib/seqsvr --node n%d --peers n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --space-settings uid:resident=true", i))))
+				"seqsvr run --insecure --data /var/lib/seqsvr --node n%d --peers n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3", i))))
 		}
 		awaitReady(n.nodes...)
 		c := n.dial(allNodes)
