@@ -108,6 +108,9 @@ type Config struct {
 	Jitter  func(time.Duration) time.Duration
 	Version string
 
+	// RedisDatabasesText is reported to the leader, so that health checks can compare the nodes.
+	RedisDatabasesText string
+
 	// Bugs is for fault-injection tests. Leave it zero.
 	Bugs Bugs
 }

@@ -38,6 +38,7 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 		r.CertRefused = s.cfg.Certificate.Refused()
 		r.CutoverFailure, _ = s.cutoverFailure.Load().(string)
 		r.RedisUnreachable, _ = s.redisUnreachable.Load().(string)
+		r.RedisDatabases = s.cfg.RedisDatabasesText
 		r.OverloadedBy = s.admission.OverloadedBy()
 		r.WatchLimits = s.watchLimits.Report()
 		effective, configured := s.window.Retention(s.window.Now())

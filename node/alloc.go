@@ -19,6 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
@@ -108,6 +109,9 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	cfg.Certificate = cfg.Certs
 	cfg.Certs.KeepCovering(cfg.Addr, cfg.RedisAddr, cfg.HTTPAddr)
 	cfg.Version = buildinfo.Get().String()
+	if cfg.Redis != nil {
+		cfg.RedisDatabasesText = cmp.Or(rediskey.Databases(cfg.RedisDatabases).String(), "unset")
+	}
 	if a.Server, err = allocsvr.Start(cfg.Config); err != nil {
 		return nil, err
 	}

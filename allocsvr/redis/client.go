@@ -20,11 +20,13 @@ type client struct {
 	// authed is set if the client has authenticated or the server has no password.
 	authed bool
 	// who is the logged-in user, whose permissions may change while the connection is open.
-	who          *access.Login
-	resp         int // RESP protocol version, 2 or 3
-	space        int // the database number
-	db           rediskey.Database
-	dbSource     *terms.Space // identifies the list of spaces that db points into
+	who      *access.Login
+	resp     int // RESP protocol version, 2 or 3
+	space    int // the database number
+	db       rediskey.Database
+	dbSource *terms.Space // identifies the list of spaces that db points into
+	// namesRefused is why the database serves only uids, or nil.
+	namesRefused error
 	name         string
 	tx           transaction
 	parser       parser

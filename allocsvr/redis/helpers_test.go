@@ -189,7 +189,10 @@ func startWith(t *testing.T, cfg Config, local dispatch.Local, forward dispatch.
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.Pipeline, cfg.Spaces, cfg.Version = pipelineOf(cfg, local, forward), terms.DefaultSpaces, "test"
+	if cfg.Spaces == nil {
+		cfg.Spaces = terms.DefaultSpaces
+	}
+	cfg.Pipeline, cfg.Version = pipelineOf(cfg, local, forward), "test"
 	s, err := Serve(ln, cfg)
 	if err != nil {
 		t.Fatal(err)

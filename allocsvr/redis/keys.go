@@ -41,10 +41,9 @@ func (c *client) useDatabase(n int) error {
 		return err
 	}
 	c.space, c.db, c.dbSource = n, db, &spaces[0]
-	if n == 0 && !c.s.chatLogged.Load() {
-		if notice := c.s.cfg.Databases.ChatNotice(spaces); notice != "" && !c.s.chatLogged.Swap(true) {
-			c.s.cfg.Logger.Warn(notice)
-		}
+	c.namesRefused = nil
+	if n == 0 {
+		c.namesRefused = c.s.cfg.Databases.AmbiguousNames(spaces)
 	}
 	return nil
 }
@@ -69,6 +68,9 @@ func (c *client) counter(in scope, text []byte) (counter rediskey.Counter, err e
 		counter, err = c.db.Field(in.hash, text)
 	} else {
 		counter, err = c.db.Key(text)
+	}
+	if err == nil && c.namesRefused != nil && counter.Space.Kind == terms.KindName {
+		return rediskey.Counter{}, loudError{c.namesRefused}
 	}
 	// SELECT accepts the database of a dropped space. The commands on its keys say why they fail.
 	if err == nil && counter.Space.Dropped {

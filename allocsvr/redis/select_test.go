@@ -8,6 +8,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/internal/rediskey"
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 var withDatabase1 = Config{Databases: rediskey.Databases{1: {"conv"}}}
@@ -38,6 +39,20 @@ func TestCommandsOnKeysFailAfterARefusedSelect(t *testing.T) {
 		expectReplies(t, Config{}, "INCR k -> 1", refused+" -> ERR", "INCR k -> FAILED", "HINCRBY k f 1 -> FAILED", "GET k -> FAILED",
 			"SET k 9 -> FAILED", "PING -> PONG", "SELECT 0 -> OK", "INCR k -> 2")
 	}
+}
+
+func TestDatabase0RefusesNamesThatCouldBeInConvOrChat(t *testing.T) {
+	spaces := append(terms.DefaultSpaces(), terms.Space{ID: 3, Name: "chat", Kind: terms.KindName})
+	cfg := Config{Spaces: func() []terms.Space { return spaces }}
+	const refused = " -> FAILED database 0 could mean space conv or chat: give every node the same redis_databases: " +
+		"0=uid+conv continues the names that were counted without that setting, and 0=uid+chat counts in chat"
+	expectReplies(t, cfg, "INCR k"+refused, "GET k"+refused, "SET k 9"+refused, "HINCRBY 42 f 1"+refused, "MGET 42 k"+refused,
+		"INCR 42 -> 1", "SELECT 2 -> OK", "INCR k -> 1", "SELECT 0 -> OK", "INCR k"+refused)
+
+	cfg.Databases = rediskey.Databases{0: {"uid", "conv"}}
+	expectReplies(t, cfg, "INCR k -> 1", "SELECT 2 -> OK", "INCR k -> 1")
+	cfg.Databases = rediskey.Databases{0: {"uid", "chat"}, 2: {"chat"}}
+	expectReplies(t, cfg, "INCR k -> 1", "SELECT 2 -> OK", "INCR k -> 2")
 }
 
 func TestDatabase1NeedsAMapping(t *testing.T) {

@@ -88,9 +88,6 @@ type Server struct {
 	ids           atomic.Int64
 	bufferedBytes atomic.Int64 // total buffer memory of all clients
 
-	// chatLogged is set once the log says that database 0 passes over the space for conversations.
-	chatLogged atomic.Bool
-
 	sentinel sentinelState
 	// If this node cannot serve, clients with IDs below disconnectBelow are disconnected so that
 	// they fail over.

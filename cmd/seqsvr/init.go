@@ -17,7 +17,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 	"github.com/seqsvr/seqsvr/node/config"
@@ -36,8 +35,10 @@ type initPlan struct {
 	join, hosts []string
 	// spaces is the nodes' spaces setting, or nil for its default.
 	spaces []string
-	days   int
-	nodes  []plannedNode
+	// redisDatabases is the nodes' setting redis_databases.
+	redisDatabases []string
+	days           int
+	nodes          []plannedNode
 }
 
 type plannedNode struct {
@@ -148,6 +149,8 @@ type sharedOptions struct {
 	Hosts     []string `json:"hosts"`
 	Spaces    []string `json:"spaces,omitempty"`
 	BackupURL string   `json:"backup_url,omitempty"`
+	// RedisDatabases applies only if no node's folder is left.
+	RedisDatabases []string `json:"redis_databases,omitempty"`
 }
 
 func (p *initPlan) newCluster() bool { return len(p.join) == 0 && p.set == "" }
@@ -170,7 +173,7 @@ func (p *initPlan) inherit(fs *pflag.FlagSet) error {
 	if err := cmp.Or(err, json.Unmarshal(text, &first)); err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
-	p.spaces = first.Spaces
+	p.spaces, p.redisDatabases = first.Spaces, first.RedisDatabases
 	if !fs.Changed("data") {
 		p.data = first.Data
 	}
@@ -202,6 +205,9 @@ func (p *initPlan) check() error {
 		if _, err := terms.ParseSpaces(p.spaces); err != nil {
 			return cli.Usagef("--spaces: %w", err)
 		}
+	}
+	if err := p.chooseRedisDatabases(); err != nil {
+		return err
 	}
 	if err := p.findDirectory(); err != nil {
 		return err
@@ -266,14 +272,6 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 		fmt.Fprintf(w, "  seqctl user add prometheus --role read --out %s\n\n", path(adminDir, prometheusDir, "seqsvr.token"))
 	} else if _, err := os.Stat(filepath.Join(p.out, adminDir, prometheusDir)); err == nil {
 		fmt.Fprintf(w, "Copy the new nodes' files in %s to Prometheus.\n\n", path(adminDir, prometheusDir))
-	}
-	spaces, _ := terms.ParseSpaces(p.spaces) // check has validated them
-	if defaults := (rediskey.Databases{}); defaults.ChatNotice(spaces) != "" && p.newCluster() {
-		// A new cluster has no counters to import, so it needs less advice than a running node logs.
-		db, _ := defaults.Select(0, spaces) // There is a notice only if this succeeds.
-		fmt.Fprintf(w, "If Redis clients will number your conversations, add this line to each node's %s.\n"+
-			"Without it, Redis database 0 counts names in space %s, not in chat.\n\n"+
-			"  redis_databases: [\"0=uid+chat\"]\n\n", configFile, db.Names.Name)
 	}
 	fmt.Fprintf(w, "Keep %s off the cluster's machines. You need it to add nodes and for\nseqctl certs renew: the certificates expire in %d days.\n", path(caDir), p.days)
 	if len(p.join) > 0 {

@@ -99,7 +99,7 @@ func (p *initPlan) stage(staging string) error {
 		if err != nil {
 			return err
 		}
-		options, _ := json.Marshal(sharedOptions{p.data, p.hosts, p.spaces, p.backupURL}) // marshaling strings cannot fail
+		options, _ := json.Marshal(sharedOptions{p.data, p.hosts, p.spaces, p.backupURL, p.redisDatabases}) // marshaling strings cannot fail
 		if err := (folder{"ca.crt": pem.Cert, "ca.key": pem.Key, optionsFile: options}).write(dir); err != nil {
 			return err
 		}
@@ -156,7 +156,7 @@ func (p *initPlan) nodeFolder(ca *certs.Authority, n plannedNode) (folder, error
 		"Cluster": ca.Cluster(), "Name": n.Name, "Addr": n.Addr, "RedisPort": n.RedisPort(), "HTTPPort": n.HTTPPort(),
 		"Spaces": p.spaces, "NewCluster": p.newCluster(),
 		"Set": p.set, "Directory": p.directory, "Peers": peers, "Join": p.joinTargets(n), "Data": filepath.Join(p.data, n.Name), "Backups": filepath.Join(p.data, backupDir),
-		"BackupURL": p.backupURL,
+		"BackupURL": p.backupURL, "RedisDatabases": p.redisDatabases,
 	})
 	return folder{configFile: yaml.Bytes(), n.Name + ".crt": pem.Cert, n.Name + ".key": pem.Key}, err
 }

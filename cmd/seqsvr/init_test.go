@@ -72,13 +72,43 @@ func TestJoiningNodesInheritOptionsOfInitialClusterSetup(t *testing.T) {
 
 func TestInitChatSetsUpConversationsAndInboxes(t *testing.T) {
 	t.Chdir(t.TempDir())
-	expect(t, 0, "init --chat --nodes n1=seq-0.invalid --out c", "in space conv, not", `redis_databases: ["0=uid+chat"]`)
+	expect(t, 0, "init --chat --nodes n1=seq-0.invalid --out c")
 	expect(t, 2, "init --chat --nodes n2=seq-1.invalid --join seq-0.invalid --out c", "only to a new cluster")
 	expect(t, 2, "init --chat --spaces uid:uid --nodes n1=seq-0.invalid --out d", "cannot be combined")
 	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out c")
 	for _, node := range []string{"n1", "n2"} {
 		expect(t, 0, "run --check-config --config c/"+node+"/seqsvr.yaml", "chat:name:exact", "conv:name:exact")
 	}
+}
+
+func TestAddedNodesCopyTheRedisMapping(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expectMapping := func(node, want string) {
+		t.Helper()
+		expect(t, 0, "run --check-config --config "+node+"/seqsvr.yaml", "redis_databases: "+want)
+	}
+	expect(t, 0, "init --chat --nodes n1=seq-0.invalid --out chat")
+	expectMapping("chat/n1", "[0=uid+chat]")
+	noError(t, os.RemoveAll("chat/n1")) // The folder has moved to its machine.
+	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out chat")
+	expectMapping("chat/n2", "[0=uid+chat]")
+
+	expect(t, 0, "init --nodes n1=seq-0.invalid,n2=seq-1.invalid --out c")
+	expectMapping("c/n1", "[]")
+	add := func(node, line string) {
+		path := filepath.Join("c", node, configFile)
+		text, err := os.ReadFile(path)
+		noError(t, err)
+		noError(t, os.WriteFile(path, append(text, line...), 0o644))
+	}
+	add("n1", `redis_databases: ["3=orders", "1=conv"]`)
+	join := "init --nodes n3=seq-2.invalid --join seq-0.invalid --out c"
+	expect(t, 1, join, "differ in redis_databases")
+	add("n2", "redis_databases: 1=conv,3=orders")
+	expect(t, 0, join)
+	expect(t, 0, "init --set s2 --nodes m1=seq-3.invalid --out c")
+	expectMapping("c/n3", "[1=conv, 3=orders]")
+	expectMapping("c/m1", "[1=conv, 3=orders]")
 }
 
 func TestInitKeepsAPrometheusTargetForEveryNode(t *testing.T) {

@@ -22,6 +22,7 @@ x-settings: &settings
   SEQ_INSECURE: "true"
   # chat is for conversations, and uid for inboxes. This applies only to empty volumes.
   SEQ_SPACES: uid:uid,conv:name:exact,chat:name:exact
+  SEQ_REDIS_DATABASES: 0=uid+conv
 
 services:
   n1:

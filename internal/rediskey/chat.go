@@ -23,15 +23,28 @@ func MapToChat(db int) string {
 	return fmt.Sprintf("set redis_databases to %d=uid+%s on every AllocSvr (keep its other entries)", db, chatSpace)
 }
 
-// ChatNotice says that database 0 passes over the space for conversations. It is empty if that is not so,
-// or if the operator has mapped that database.
-func (dbs Databases) ChatNotice(spaces []terms.Space) string {
+// AmbiguousNames returns the refusal for the names of database 0 if [Databases.PassesOverChat], and nil otherwise.
+// A node that lacks the setting cannot know in which space the other nodes count.
+func (dbs Databases) AmbiguousNames(spaces []terms.Space) error {
 	if !dbs.PassesOverChat(spaces) {
-		return ""
+		return nil
 	}
-	db, _ := dbs.Select(0, spaces)
-	// A new mapping alone would restart the names that have been counted already.
-	return fmt.Sprintf("Redis database 0 counts names in space %s, not in %s. "+
-		"If Redis clients have counted conversations there, import those counters with --space %[2]s. "+
-		"Then %s", db.Names.Name, chatSpace, MapToChat(0))
+	db, _ := dbs.Select(0, spaces) // PassesOverChat has checked this.
+	return fmt.Errorf("database 0 could mean space %s or %s: give every node the same redis_databases: "+
+		"0=%s continues the names that were counted without that setting, and %s counts in %[2]s",
+		db.Names.Name, chatSpace, db, ForChat(spaces))
+}
+
+// ForChat returns the setting with which database 0 counts names in the space for conversations. It is empty
+// if database 0 needs no setting.
+func ForChat(spaces []terms.Space) Databases {
+	var unset Databases
+	if !unset.PassesOverChat(spaces) {
+		return nil
+	}
+	db, _ := unset.Select(0, spaces) // PassesOverChat has checked this.
+	if db.UIDs == nil {
+		return Databases{0: {chatSpace}}
+	}
+	return Databases{0: {db.UIDs.Name, chatSpace}}
 }

@@ -1,6 +1,7 @@
 package rediskey
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +13,14 @@ import (
 
 // Database holds the spaces that one Redis database number maps to. At least one is set.
 type Database struct{ UIDs, Names *terms.Space }
+
+// String formats the spaces in the syntax of the redis_databases setting.
+func (db Database) String() string {
+	if db.UIDs != nil && db.Names != nil {
+		return db.UIDs.Name + "+" + db.Names.Name
+	}
+	return cmp.Or(db.UIDs, db.Names).Name
+}
 
 // Databases maps Redis database numbers to the names of key spaces. It holds the redis_databases
 // setting.

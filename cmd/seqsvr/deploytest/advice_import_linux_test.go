@@ -22,13 +22,12 @@ func TestAdviceOfImportAndCutover(t *testing.T) {
 			n.startOldRedis()
 			node, cutover := n.serve(withChat), ctlAt(1)+"cutover "
 			start := cutover + "start --redis 10.0.0.5:6379 --pattern 'order:*' --yes"
-			refusal := n.advice(start, ".*start at 1 in space chat.*")
-			n.run(start + " " + n.find(refusal, `otherwise pass (--db 0)`))
-			n.run(port+"INCR order:north", "701")
-			n.run(cutover + "end --yes --abandon")
-			remap(n, node, refusal)
+			forChat := n.advice(start+" --db 0", `could mean space conv or chat.* and (\S+) counts in chat`)
+			stop(node)
+			n.serve(withChat + " --redis-databases " + forChat)
 			n.run(start + " 2> warnings; ! grep chat warnings")
 			n.run(cutover + "here --yes;" + cutover + "end --yes")
+			n.run(port+"INCR order:north", "701")
 			n.run(ctlAt(1)+"--space chat alloc order:north -o json", `"first":702,`)
 		},
 		"ImportPassesOverChat": func(n *network) {
@@ -46,9 +45,12 @@ func TestAdviceOfImportAndCutover(t *testing.T) {
 			odd := n.start(plain(2, "n2", joins))
 			awaitReady(odd)
 			n.eventually(command + " --dry-run 2>&1 | grep 'give all nodes the same redis_databases'")
+			n.eventually("! " + ctlAt(1) + "status --check > problems && grep 'differ in redis_databases' problems")
+			n.run("redis-cli -h 10.0.0.2 -p 7379 INCR order:north || true", "could mean space conv or chat")
 			stop(odd)
 			awaitReady(n.start(plain(2, "n2", joins+" --redis-databases 0=uid+chat")))
 			n.eventually(command)
+			n.eventually(ctlAt(1) + "status > problems && ! grep redis_databases problems")
 			n.run(port+"INCR order:north", "701")
 		},
 		"PortIsUnreachable": func(n *network) {

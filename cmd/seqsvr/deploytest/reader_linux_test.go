@@ -69,7 +69,7 @@ func (n *network) followReadme() {
 
 	// start runs each node's create command.
 	deploy := strings.SplitN(regexp.MustCompile(`(?m)^seqsvr create .*\n`).ReplaceAllString(readme.next(), ""), "\n", 3)
-	n.run(deploy[0], "counts names in space conv, not in chat")
+	n.run(deploy[0])
 	for i := 1; i <= 3; i++ {
 		line := strings.Replace(deploy[1], "/n1/", fmt.Sprintf("/n%d/", i), 1)
 		n.nodes = append(n.nodes, n.start(on(fmt.Sprint("10.0.0.", i), line)))
@@ -110,15 +110,7 @@ const redisAsApp = "REDISCLI_AUTH=$(cat app.token) redis-cli -h 10.0.0.1 -p 7379
 func (n *network) followReplaceRedis() {
 	p := n.openPage("docs/use/replace-redis.md")
 	n.run(p.next())
-	importOrders := p.next()
-
-	// A reader who overlooks the mapping is told by the import and by the node.
-	n.advice(importOrders+" --dry-run", `set redis_databases to 0=uid\+chat`)
-	n.eventually(redisAsApp + "EXISTS order:north | grep -x 0")
-	n.nodes[0].logged("counts names in space conv, not in chat")
-
-	n.mapDatabase(p)
-	n.run(importOrders)
+	n.run(p.next())
 	n.run(redisAsApp+"INCR order:north", "701")
 	n.expectName("chat", "order:north", 702)
 	n.run(n.find(p.text, "`(seqctl space add [^`]+)`"))

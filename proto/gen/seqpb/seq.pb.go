@@ -978,6 +978,9 @@ func (x *Gap) GetIndex() uint32 {
 type GapsReply struct {
 	Gaps []*Gap `protobuf:"bytes,1,rep,name=gaps" json:"gaps,omitempty"`
 
+	// For each key: the highest number that the stores have reserved or issued, or -1 if they did not say.
+	MaxSeq []int64 `protobuf:"varint,2,rep,packed,name=max_seq" json:"max_seq,omitempty"`
+
 	// As in AllocReply.
 	TookMs uint32 `protobuf:"varint,14,opt,name=took_ms" json:"took_ms,omitempty"`
 }
@@ -991,6 +994,13 @@ func (x *GapsReply) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) 
 func (x *GapsReply) GetGaps() []*Gap {
 	if x != nil {
 		return x.Gaps
+	}
+	return nil
+}
+
+func (x *GapsReply) GetMaxSeq() []int64 {
+	if x != nil {
+		return x.MaxSeq
 	}
 	return nil
 }

@@ -458,6 +458,9 @@ type NodeReport struct {
 	// the Go type incomparable.
 	RedisUnreachable string `protobuf:"bytes,90,opt,name=redis_unreachable" json:"redis_unreachable,omitempty"`
 
+	// AllocSvr: its setting redis_databases, or "unset". Empty without a Redis port.
+	RedisDatabases string `protobuf:"bytes,92,opt,name=redis_databases" json:"redis_databases,omitempty"`
+
 	// AllocSvr: who is at a limit on watches, and what they hold; empty if nobody is.
 	WatchLimits string `protobuf:"bytes,91,opt,name=watch_limits" json:"watch_limits,omitempty"`
 
@@ -641,6 +644,13 @@ func (x *NodeReport) GetSpaceUnmet() string {
 func (x *NodeReport) GetRedisUnreachable() string {
 	if x != nil {
 		return x.RedisUnreachable
+	}
+	return ""
+}
+
+func (x *NodeReport) GetRedisDatabases() string {
+	if x != nil {
+		return x.RedisDatabases
 	}
 	return ""
 }
@@ -1804,6 +1814,9 @@ type ReadGapsReply struct {
 
 	// This Set cannot serve one of the keys now, as in ReadReply; gaps is empty.
 	Elsewhere bool `protobuf:"varint,3,opt,name=elsewhere" json:"elsewhere,omitempty"`
+
+	// Per key: its bound.
+	Bounds []uint64 `protobuf:"varint,4,rep,packed,name=bounds" json:"bounds,omitempty"`
 }
 
 func (x *ReadGapsReply) Reset() { *x = ReadGapsReply{} }
@@ -1831,6 +1844,13 @@ func (x *ReadGapsReply) GetElsewhere() bool {
 		return x.Elsewhere
 	}
 	return false
+}
+
+func (x *ReadGapsReply) GetBounds() []uint64 {
+	if x != nil {
+		return x.Bounds
+	}
+	return nil
 }
 
 type FoundingRequest struct {

@@ -1,7 +1,6 @@
 package numbers
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -74,7 +73,7 @@ func (m *keyMap) selectDatabase(ctx context.Context, a *app.App, fs *pflag.FlagS
 	if !fs.Changed("redis-databases") && app.RedisAddrs(t) == nil {
 		if m.db != 0 {
 			warn(a, "no node has a Redis port; before you enable one, set redis_databases to %d=%s "+
-				"(keep its other entries)", m.db, spacesOf(m.target))
+				"(keep its other entries)", m.db, m.target)
 		}
 		return nil
 	}
@@ -93,18 +92,10 @@ func (m *keyMap) selectDatabase(ctx context.Context, a *app.App, fs *pflag.FlagS
 	case m.spaceGiven:
 		m.served = &served
 	case served != m.target:
-		warn(a, "database %d maps to %s instead of %s: SDK clients must use the same space", m.db, spacesOf(served), spacesOf(m.target))
+		warn(a, "database %d maps to %s instead of %s: SDK clients must use the same space", m.db, served, m.target)
 		m.target = served
 	}
 	return nil
-}
-
-// spacesOf formats a database's spaces in the syntax of the redis_databases setting.
-func spacesOf(db rediskey.Database) string {
-	if db.UIDs != nil && db.Names != nil {
-		return db.UIDs.Name + "+" + db.Names.Name
-	}
-	return cmp.Or(db.UIDs, db.Names).Name
 }
 
 func counterIn(db rediskey.Database, row counters.Row) (rediskey.Counter, error) {

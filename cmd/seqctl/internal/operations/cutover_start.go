@@ -16,7 +16,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -155,9 +154,8 @@ func (s *cutoverStart) nameSpace(a *app.App, c *cobra.Command, t *client.Table) 
 		return "", fmt.Errorf("the Redis ports would not serve these keys after SELECT %d: set redis_databases to %[1]d=uid+conv on every AllocSvr "+
 			"(keep its other entries), or switch the applications to database 0 and pass --ignore-db", n)
 	}
-	if !c.Flags().Changed("db") && dbs.PassesOverChat(t.Spaces) {
-		return "", fmt.Errorf("the names would go to space %s, and start at 1 in space chat: nothing was changed: "+
-			"if your applications count there, %s, and start again; otherwise pass --db 0", db.Names.Name, rediskey.MapToChat(0))
+	if err := dbs.AmbiguousNames(t.Spaces); n == 0 && err != nil {
+		return "", fmt.Errorf("nothing was changed, because the Redis ports would refuse these keys: %w", err)
 	}
 	return db.Names.Name, nil
 }

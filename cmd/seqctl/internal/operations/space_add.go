@@ -2,6 +2,7 @@ package operations
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -9,6 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -67,13 +69,17 @@ func (s *spaceAdding) run(c *cobra.Command, args []string) error {
 	return nil
 }
 
-// catchSlips warns of a similar name, and asks an operator at a terminal. Scripts are not asked, because
+// catchSlips warns of a similar name and of an effect on Redis clients, and asks an operator at a terminal. Scripts are not asked, because
 // released ones do not pass --yes.
 func (s *spaceAdding) catchSlips(c *cobra.Command, space terms.Space) error {
 	// If the servers do not answer, the request to add the space reports that.
 	if routes, err := allsets.Routes(c.Context(), s.App); err == nil {
 		if _, exists := routes.Space(space.Name); exists {
 			return nil // The cluster changes nothing, or says why it refuses.
+		}
+		after := append(slices.Clip(routes.Spaces), space)
+		if err := (rediskey.Databases{}).AmbiguousNames(after); err != nil && rediskey.ForChat(routes.Spaces) == nil && app.RedisAddrs(routes) != nil {
+			fmt.Fprintf(s.Err, "warning: unless you have mapped Redis database 0, it will refuse names, because %v\n", err)
 		}
 		for _, name := range terms.LiveNames(routes.Spaces) {
 			if strings.EqualFold(name, space.Name) {
