@@ -313,10 +313,13 @@ func (b backend) Gaps(r *dispatch.Request) error {
 	if err != nil {
 		return sv.issuer.ReadFailure(err)
 	}
-	gaps, err := status.ParseGapsOf(len(r.Items), found)
+	gaps, err := status.ParseGapsOf(len(r.Items), found.Gaps)
 	for i := range gaps {
 		if it := &r.Items[i]; it.Pending() {
-			it.Gaps = gaps[i]
+			it.Gaps, it.MaxSeq = gaps[i], -1
+			if i < len(found.Bounds) {
+				it.MaxSeq = int64(found.Bounds[i])
+			}
 			it.Finish(nil)
 		}
 	}

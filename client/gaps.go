@@ -25,7 +25,10 @@ func (c *Client) Gaps(ctx context.Context, key Key) ([]Gap, error) {
 type KeyGaps struct {
 	Key  Key
 	Gaps []Gap
-	Err  error
+	// MaxSeq is the key's bound: the highest number that the stores have reserved or issued. If the key's
+	// owner is lost, its next gap ends there. It is -1 if the servers did not say.
+	MaxSeq int64
+	Err    error
 }
 
 // GapsMany is like Gaps for many keys. It reports errors as AllocMany does.
@@ -80,7 +83,10 @@ func sendGaps(ctx context.Context, conn frames.Conn, mapVersion uint64, batch []
 		return fmt.Errorf("%w: %v", errMalformed, err)
 	}
 	for i, k := range batch {
-		k.reply.tookMs = rep.TookMs
+		k.reply.tookMs, out[k.index].MaxSeq = rep.TookMs, -1
+		if i < len(rep.MaxSeq) {
+			out[k.index].MaxSeq = rep.MaxSeq[i]
+		}
 		for _, g := range parsed[i] {
 			out[k.index].Gaps = append(out[k.index].Gaps, Gap{From: int64(g.From), To: int64(g.To), Cause: g.Cause})
 		}

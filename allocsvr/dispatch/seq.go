@@ -198,6 +198,7 @@ func (s *Seq) Gaps(ctx context.Context, q *seqpb.GapsRequest) (*seqpb.GapsReply,
 		}
 		rep.TookMs = r.tookMs()
 		for i := range r.Items {
+			rep.MaxSeq = append(rep.MaxSeq, r.Items[i].MaxSeq)
 			for _, g := range r.Items[i].Gaps {
 				rep.Gaps = append(rep.Gaps, &seqpb.Gap{Index: uint32(i), From: uint64(g.From), To: uint64(g.To), Cause: g.Cause})
 			}

@@ -52,7 +52,8 @@ func (s *Issuer) startReplay(key terms.Key, first terms.Seq) wait {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), s.cfg.MaxWait)
 		defer cancel()
-		r.gaps, r.err = s.cfg.Store.ReadGaps(ctx, key)
+		rep, err := s.cfg.Store.ReadGaps(ctx, key)
+		r.gaps, r.err = rep.GetGaps(), err
 		close(r.done)
 		s.waiters.poke()
 	}()

@@ -65,8 +65,8 @@ func (s *Session) sendRead(ctx context.Context, kind ReadKind, keys []terms.Key)
 // ErrElsewhere means that the key belongs to another Set or is migrating to one.
 var ErrElsewhere = errors.New("the key's range belongs to another set, or is migrating to one")
 
-// ReadGaps returns the recorded gaps of the keys. It does not wait for a leader.
-func (s *Session) ReadGaps(ctx context.Context, keys ...terms.Key) ([]*seqpb.Gap, error) {
+// ReadGaps returns the recorded gaps and the bounds of the keys. It does not wait for a leader.
+func (s *Session) ReadGaps(ctx context.Context, keys ...terms.Key) (*seqpb.ReadGapsReply, error) {
 	l, _ := s.linkNow()
 	if l == nil {
 		return nil, ErrNoLeader
@@ -87,5 +87,5 @@ func (s *Session) ReadGaps(ctx context.Context, keys ...terms.Key) ([]*seqpb.Gap
 	if rep.Elsewhere {
 		return nil, ErrElsewhere
 	}
-	return rep.Gaps, nil
+	return rep, nil
 }

@@ -76,7 +76,7 @@ func reserved(st *state.State, k terms.Key) bool {
 	return st.Reserved(k, rec)
 }
 
-// ReadGaps returns the recorded gaps (skipped numbers) of keys. The read is linearizable. It needs
+// ReadGaps returns the recorded gaps (skipped numbers) and the bounds of keys. The read is linearizable. It needs
 // no cluster ID check, because the caller is already connected to this cluster's leader.
 func (l *Store) ReadGaps(ctx context.Context, q *seqpb.ReadGapsRequest) (*seqpb.ReadGapsReply, error) {
 	if len(q.Keys) == 0 || len(q.Keys) > readKeysMax {
@@ -98,9 +98,10 @@ func (l *Store) ReadGaps(ctx context.Context, q *seqpb.ReadGapsRequest) (*seqpb.
 		err := l.group.Read(func(st *state.State) {
 			for i, k := range keys[from:min(from+readAtOnce, len(keys))] {
 				if !st.MaySpeak(k) {
-					rep.Elsewhere, rep.Gaps = true, nil
+					rep.Elsewhere, rep.Gaps, rep.Bounds = true, nil, nil
 					return
 				}
+				rep.Bounds = append(rep.Bounds, uint64(st.Bound(k)))
 				for _, g := range st.Gaps(k) {
 					rep.Gaps = append(rep.Gaps, &seqpb.Gap{Index: uint32(from + i), From: uint64(g.From), To: uint64(g.To), Cause: g.Cause.String()})
 				}

@@ -213,3 +213,9 @@ func (s *State) Gaps(k terms.Key) []Gap {
 	}
 	return gaps
 }
+
+// Bound returns the highest number that a key may have issued.
+func (s *State) Bound(k terms.Key) terms.Seq {
+	rec, _ := s.record(k)
+	return rec.Bound
+}

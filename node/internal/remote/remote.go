@@ -128,7 +128,7 @@ func (dial SDK) Advance(ctx context.Context, items []*dispatch.Item) error {
 
 func (dial SDK) Gaps(ctx context.Context, items []*dispatch.Item) error {
 	return forward(ctx, dial, items, (*client.Client).GapsMany, keyOf, func(it *dispatch.Item, r *client.KeyGaps) {
-		it.Gaps, it.Err = make([]status.Gap, len(r.Gaps)), r.Err
+		it.Gaps, it.MaxSeq, it.Err = make([]status.Gap, len(r.Gaps)), r.MaxSeq, r.Err
 		for i, g := range r.Gaps {
 			it.Gaps[i] = status.Gap{From: terms.Seq(g.From), To: terms.Seq(g.To), Cause: g.Cause}
 		}

@@ -1,7 +1,6 @@
 package numbers
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -129,32 +128,6 @@ func GapsCommand(a *app.App) *cobra.Command {
 				default:
 					a.PrintTable(t)
 				}
-				return nil
-			})
-		},
-	}
-}
-
-func RouteCommand(a *app.App) *cobra.Command {
-	return &cobra.Command{
-		Use:   "route KEY",
-		Short: "Show which node serves a key",
-		Example: `  seqctl route 42
-  seqctl --space chat route si_1001_1002 --output json`,
-		Args: app.OneKey,
-		RunE: func(c *cobra.Command, args []string) error {
-			return a.WithClient(c.Context(), args, func(ctx context.Context, cl *client.Client, keys []client.Key) error {
-				r, err := cl.Route(ctx, keys[0])
-				if err != nil {
-					return app.Failed(err)
-				}
-				j := answers.OwnerOf(keys[0], r)
-				if a.AsJSON(j) {
-					return nil
-				}
-				t := app.NewTable("KEY", "SET", ">SECTION", ">EPOCH", "OWNER", "ADDR", ">VERSION")
-				t.Row(app.KeyText(j.Key), j.Set, j.Section, j.Epoch, a.BadIf(j.Owner == "", cmp.Or(j.Owner, "none")), j.Addr, j.Version)
-				a.PrintTable(t)
 				return nil
 			})
 		},
