@@ -96,7 +96,7 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	}
 	first := c.routes.hub.Load()
 	c.background.Go(func() { c.routes.runFollow(c.base, first) })
-	c.background.Go(func() { c.routes.runWatch(c.base) })
+	c.background.Go(func() { c.routes.runWatch(c.base, "") })
 	if o.cache != "" {
 		c.background.Go(func() { c.routes.runCache(c.base, cached) })
 	}
@@ -378,12 +378,17 @@ func (c *Client) Routes() *Table { return c.routes.hub.Load() }
 
 // Watch calls f with the current route table and then with each newer one, until ctx ends or the
 // client is closed. Changes are not queued while f runs: the next call gets the newest table.
+//
+// A client otherwise follows only the Sets that it uses. Watch makes it follow all of them.
 func (c *Client) Watch(ctx context.Context, f func(*Table)) error {
 	if err := c.enter(); err != nil {
 		return asReadError(err)
 	}
 	c.leave() // Client.Close must not wait for this long-running call
 	for t := c.routes.hub.Load(); ; {
+		for _, s := range t.Sets {
+			c.routes.follow(s.Name)
+		}
 		f(t)
 		var err error
 		t, err = c.routes.hub.Wait(ctx, t)

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -56,14 +55,15 @@ type routes struct {
 	// wants holds one channel per Set for requesting a route refresh. The key "" requests
 	// the whole table. Each channel has capacity 1, so repeated requests are coalesced.
 	wants map[string]chan struct{}
-	// watched is the address of the server that pushes route updates. stopWatch cancels
-	// that subscription.
-	watched   string
-	stopWatch context.CancelFunc
+	// subscriptions has an entry for each followed Set, and for "", the subscription at any server.
+	subscriptions map[string]subscription
 }
 
 func newRoutes(opts *options, servers []string, t *router.Table) *routes {
-	return &routes{opts: opts, servers: servers, hub: router.NewHub(t), setLost: notify.NewSignal(), wants: make(map[string]chan struct{})}
+	return &routes{
+		opts: opts, servers: servers, hub: router.NewHub(t), setLost: notify.NewSignal(),
+		wants: make(map[string]chan struct{}), subscriptions: make(map[string]subscription),
+	}
 }
 
 func (r *routes) cluster() string {
@@ -123,6 +123,7 @@ func (r *routes) refreshFor(set string) {
 	r.refresh("")
 	if set != "" && len(r.hub.Load().Sets) > 1 {
 		r.refresh(set)
+		r.follow(set)
 	}
 }
 
@@ -282,104 +283,6 @@ func nodesOf(s *router.SetRoutes) (out []string) {
 		out = append(out, s.Nodes[i].Addr)
 	}
 	return out
-}
-
-// When the subscription to route updates breaks, the client pauses according to rewatch, and subscribes at the next
-// server. If all servers have failed, they are probably busy. firstRoutesWait then gives each server more time to
-// send its first message.
-var (
-	rewatch         = backoff.Policy{First: 20 * time.Millisecond, Longest: time.Second}
-	firstRoutesWait = backoff.Policy{First: fetchTimeout, Longest: 16 * fetchTimeout}
-)
-
-// runWatch subscribes to route updates from one server, and switches to another whenever the
-// subscription ends.
-func (r *routes) runWatch(ctx context.Context) {
-	waits := 0
-	var tried []string
-	for {
-		all := r.candidates("")
-		i := slices.IndexFunc(all, func(addr string) bool { return !slices.Contains(tried, addr) })
-		if i < 0 {
-			i, tried = 0, nil
-		}
-		messages, err := r.watch(ctx, all[i], firstRoutesWait.Ceiling(waits/len(all)))
-		if ctx.Err() != nil {
-			return
-		}
-		r.opts.logger.Info("route subscription ended", "node", all[i], "error", err)
-		tried = append(tried, all[i])
-		if messages > 0 {
-			waits, tried = 0, tried[len(tried)-1:]
-		}
-		if !notify.Pause(ctx, rewatch.DelayWith(waits, r.opts.rand.float())) {
-			return
-		}
-		waits++
-	}
-}
-
-func (r *routes) watch(ctx context.Context, addr string, patience time.Duration) (messages int, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	r.setWatched(addr, cancel)
-	defer r.setWatched("", nil)
-	// Only the first message has a timeout, because the server sends later ones only when the
-	// routes change.
-	silent := time.AfterFunc(patience, cancel)
-	defer silent.Stop()
-	err = r.pool.use(addr, func(c frames.Conn) error {
-		stream, err := c.WatchRoutes(ctx, &seqpb.RoutesRequest{Cluster: r.cluster()})
-		if err != nil {
-			return err
-		}
-		defer stream.Close()
-		for {
-			pb, err := stream.Recv()
-			if err != nil {
-				return err
-			}
-			if err := r.apply(pb); err != nil {
-				return err
-			}
-			silent.Stop()
-			messages++
-		}
-	})
-	return messages, err
-}
-
-func (r *routes) setWatched(addr string, stop context.CancelFunc) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.watched, r.stopWatch = addr, stop
-}
-
-// runFollow waits for new route tables. For each, it updates the connection pool, and ends the
-// route subscription if its node has left the cluster.
-func (r *routes) runFollow(ctx context.Context, last *router.Table) {
-	for {
-		t, err := r.hub.Wait(ctx, last)
-		if err != nil {
-			return
-		}
-		r.pool.follow(t)
-		r.mu.Lock()
-		if r.stopWatch != nil && hasLeft(last, t, r.watched) {
-			r.stopWatch()
-		}
-		r.mu.Unlock()
-		last = t
-	}
-}
-
-// hasLeft reports whether a connection to the address, made under the earlier table, is of no further use.
-func hasLeft(earlier, later *router.Table, addr string) bool {
-	return lists(earlier, addr) && !lists(later, addr)
-}
-
-func lists(t *router.Table, addr string) bool {
-	return slices.ContainsFunc(t.Sets, func(s *router.SetRoutes) bool { return slices.Contains(nodesOf(s), addr) })
 }
 
 // saveEvery is the minimum interval between writes of the cache file.

@@ -69,6 +69,7 @@ func (r *routes) set(name string) *setState {
 		}
 		found, _ = r.sets.LoadOrStore(name, s)
 		r.lastSet.Store(found.(*setState))
+		r.follow(name)
 	}
 	return found.(*setState)
 }

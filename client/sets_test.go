@@ -75,6 +75,51 @@ func TestClientDiscoversSecondSetsNodesThroughItsStores(t *testing.T) {
 	})
 }
 
+func TestRoutesArePushedForEachFollowedSet(t *testing.T) {
+	for name, follow := range map[string]func(context.Context, *client.Client){
+		"unused": nil,
+		"used":   func(ctx context.Context, c *client.Client) { c.Alloc(ctx, client.UID(inS2)) },
+		"Watch":  func(ctx context.Context, c *client.Client) { go c.Watch(ctx, func(*client.Table) {}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newTwoSets(t)
+				c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
+				testenv.Must(t, err)
+				defer c.Close()
+				synctest.Wait() // The first subscription is at a:1.
+				if follow != nil {
+					follow(t.Context(), c)
+				}
+				second := s["s2"]
+				expectPush := func(change func()) {
+					t.Helper()
+					time.Sleep(time.Second)
+					second.change(func() { change(); second.Push() })
+					time.Sleep(5 * time.Second)
+					if got := c.Routes().Set("s2").Version; (got == second.Version) != (follow != nil) {
+						t.Errorf("the client has version %d of s2, which is at %d", got, second.Version)
+					}
+				}
+				expectPush(func() { second.assign(3, "") })
+				// The only AllocSvr that the client knows is replaced.
+				expectPush(func() {
+					second.nodes["b:1"].down = true
+					second.add("b:2")
+					second.moveAll("b:2")
+					second.remove("b:1")
+				})
+				expectPush(func() { second.assign(3, "") })
+				second.change(func() {
+					if n := second.nodes["store-s2:1"].watches; n > 0 {
+						t.Errorf("%d subscriptions at the store", n)
+					}
+				})
+			})
+		})
+	}
+}
+
 // The client knows the nodes of neither s2 nor s3, so the keys of both fail at the same moment.
 func TestWatchDiscoversAHealthySetAfterAKeyOfADeadOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

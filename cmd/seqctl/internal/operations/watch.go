@@ -167,6 +167,9 @@ func nodeName(s *router.SetRoutes, session terms.SessionID) string {
 func (e *Event) text() string {
 	switch e.Event {
 	case EventTable:
+		if e.Version == 0 {
+			return fmt.Sprintf("set %s  waiting for its routes", e.Set)
+		}
 		return fmt.Sprintf("set %s  routes %d  %s", e.Set, e.Version, e.spread())
 	case EventMoved:
 		return fmt.Sprintf("set %s  routes %d  %d sections  %s → %s  %s", e.Set, e.Version, len(e.Sections),
