@@ -243,6 +243,8 @@ var stepDesc = prometheus.NewDesc("seqsvr_alloc_step",
 
 	"Size of range reservations in this session, by space.", []string{"space"}, nil)
 
+var setDesc = prometheus.NewDesc("seqsvr_set_info", "The Set of this node; always 1.", []string{"set"}, prometheus.Labels{"tier": "alloc"})
+
 type collector struct{ s *Server }
 
 // Collector returns a Prometheus collector for Stats, which the caller registers.
@@ -254,12 +256,16 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 		ch <- m.desc
 	}
 	ch <- stepDesc
+	ch <- setDesc
 	ch <- expiry.Desc
 }
 
 // Collect implements prometheus.Collector.
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	expiry.Collect(c.s.cfg.Certificate, ch)
+	if set, _ := c.s.SetAndLeader(); set != "" {
+		ch <- prometheus.MustNewConstMetric(setDesc, prometheus.GaugeValue, 1, set)
+	}
 	st := c.s.Stats()
 	for _, m := range metrics {
 		ch <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(&st))

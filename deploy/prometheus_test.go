@@ -95,11 +95,12 @@ func firing(alert, labels string) string {
 	return fmt.Sprintf(`ALERTS{alertstate="firing",alertname=%q,%s}`, alert, labels)
 }
 
-func dashboardQueries(t *testing.T) (queries []string) {
+// dashboardQueries returns the queries of the dashboard, with a Set selected.
+func dashboardQueries(t *testing.T, set string) (queries []string) {
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
-	text := strings.NewReplacer("$job", "seqsvr", "$__rate_interval", "1m").Replace(read(t, "grafana/seqsvr.json"))
+	text := strings.NewReplacer("$job", "seqsvr", "$set", set, "$__rate_interval", "1m").Replace(read(t, "grafana/seqsvr.json"))
 	must(t, json.Unmarshal([]byte(text), &dashboard))
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
@@ -159,8 +160,19 @@ func TestPrometheusMonitorsACluster(t *testing.T) {
 
 	p.load = func() { _, _ = sdk.Alloc(t.Context(), client.UID(42)) }
 	p.await(`sum(up) == 5`)
-	for _, query := range dashboardQueries(t) {
+	for _, query := range dashboardQueries(t, "s1") {
 		p.await(query)
+	}
+	var panelsOfAllSets int
+	for _, query := range dashboardQueries(t, "other") {
+		if strings.Contains(query, "other") {
+			p.await("absent(" + query + ")")
+		} else {
+			panelsOfAllSets++
+		}
+	}
+	if want := strings.Count(read(t, "grafana/seqsvr.json"), ", all Sets"); panelsOfAllSets != want {
+		t.Errorf("%d queries ignore the selected Set, but %d titles say so", panelsOfAllSets, want)
 	}
 	p.load = func() {}
 	p.await(`count(seqsvr_store_backup_age_seconds) == 3 and sum(seqsvr_store_backup_failures_total) == 0`)

@@ -63,6 +63,8 @@ var (
 	descPeakRate       = storeDesc("key_peak_rate", "Highest recent allocation rate of one key, in numbers per second. Default restore margins derive from it.")
 )
 
+var descSet = prometheus.NewDesc("seqsvr_set_info", "The Set of this node; always 1.", []string{"set"}, prometheus.Labels{"tier": "store"})
+
 type collector struct{ n *Node }
 
 // Collector returns a Prometheus collector of the node's metrics, for the caller to register.
@@ -75,6 +77,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	}
 	c.n.moves.Counts().Frozen.Describe(ch)
 	c.n.group.Speeds().Writes.Describe(ch)
+	ch <- descSet
 	ch <- expiry.Desc
 }
 
@@ -87,6 +90,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	counter := func(d *prometheus.Desc, v uint64) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v))
 	}
+	ch <- prometheus.MustNewConstMetric(descSet, prometheus.GaugeValue, 1, n.cfg.Set)
 	gauge(descLeader, oneIf(n.leader.Leading() != nil))
 	gauge(descMoving, float64(n.leader.Moving()))
 	group := n.group.Status()
