@@ -37,7 +37,7 @@ func Start(c *config.Combined, log *zap.Logger) (*Combined, error) {
 		return nil, err
 	}
 	store := storeConfigOf(&c.Store, own, log, lns[4], nil)
-	store.InitialAdmin, store.MayHaveLostData = c.InitialAdmin, mayHaveLostData
+	store.MayHaveLostData = mayHaveLostData
 	return startCombined(store, AllocConfigOf(a, own, log, lns[0], lns[1], lns[2], lns[3]))
 }
 

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,8 +22,6 @@ import (
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr/backup/bucket"
 )
-
-const maxInitNodes = 9
 
 type initPlan struct {
 	out, data, cluster string
@@ -41,40 +39,34 @@ type initPlan struct {
 	nodes          []plannedNode
 }
 
-type plannedNode struct {
-	Name string
-	Addr nodeaddr.Addr
-}
-
-// RedisPort returns the Redis port, at a fixed offset from the client port so that nodes can share
-// a host.
-func (n plannedNode) RedisPort() int { return n.Addr.Port - nodeaddr.ClientPort + nodeaddr.RedisPort }
-
-// HTTPPort returns the HTTP port, at a fixed offset from the client port.
-func (n plannedNode) HTTPPort() int { return n.Addr.Port - nodeaddr.ClientPort + nodeaddr.HTTPPort }
-
 func initCommand() *cobra.Command {
 	var p initPlan
-	var nodes []string
+	var nodes, stores, allocs []string
 	var chat bool
 	cmd := &cobra.Command{
-		Use:   "init --nodes NAME=HOST,… --out DIR",
+		Use:   "init {--nodes NAME=HOST,… | --stores NAME=HOST,… --allocs NAME=HOST,…} --out DIR",
 		Short: "Write the configuration and certificates for a cluster",
 		Long: `Write the configuration and certificates for a cluster, and print how to start it.
 
 DIR gets a folder per node, admin/ with credentials for seqctl and a Prometheus
 job, and ca/ with the certificate authority. The cluster requires TLS and a login
 from its first start.
-Existing folders are never overwritten.`,
+Existing folders are never overwritten.
+
+--nodes are for seqsvr run, which has both tiers. --stores and --allocs are for
+storesvr and allocsvr. Each takes its tier's ports of a node at HOST[:CLIENT_PORT],
+so a store at HOST, which means HOST:7100, listens on 7110, 7120 and 7190.`,
 		Example: `  seqsvr init --chat --nodes n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --out cluster
   seqsvr init --nodes n1=10.0.0.1 --hosts seq.example.com --out cluster
   seqsvr init --nodes n1=10.0.0.1 --spaces uid:uid,orders:name:exact --out cluster
   seqsvr init --nodes n2=10.0.0.2,n3=10.0.0.3 --join 10.0.0.1 --out cluster   # add nodes later
-  seqsvr init --set s2 --nodes m1=10.0.1.1,m2=10.0.1.2,m3=10.0.1.3 --out cluster   # add a Set`,
+  seqsvr init --set s2 --nodes m1=10.0.1.1,m2=10.0.1.2,m3=10.0.1.3 --out cluster   # add a Set
+  seqsvr init --stores st1=10.0.0.1,st2=10.0.0.2,st3=10.0.0.3 --allocs a1=10.0.0.4,a2=10.0.0.5 --out cluster
+  seqsvr init --allocs a3=10.0.0.6 --join 10.0.0.1,10.0.0.2,10.0.0.3 --out cluster`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := p.parseNodes(nodes); err != nil {
-				return cli.Usagef("--nodes: %w", err)
+			if err := p.parseNodes(map[nodeKind][]string{combinedNode: nodes, storeNode: stores, allocNode: allocs}); err != nil {
+				return err
 			}
 			if chat {
 				p.spaces = terms.SpaceTexts(terms.DevelopmentSpaceTexts())
@@ -88,8 +80,8 @@ Existing folders are never overwritten.`,
 			if err := p.write(); err != nil {
 				return err
 			}
-			if len(p.join) == 0 && len(p.nodes)%2 == 0 {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: %d nodes tolerate no more failures than %d: use an odd number\n", len(p.nodes), len(p.nodes)-1)
+			if n := len(p.stores()); len(p.join) == 0 && n%2 == 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: %d nodes tolerate no more failures than %d: use an odd number\n", n, n-1)
 			}
 			p.printNextSteps(cmd.OutOrStdout())
 			return nil
@@ -97,49 +89,22 @@ Existing folders are never overwritten.`,
 	}
 	fs := cmd.Flags()
 	fs.StringSliceVar(&nodes, "nodes", nil, "the machines, each NAME=HOST[:CLIENT_PORT]; three or five for fault tolerance")
+	fs.StringSliceVar(&stores, "stores", nil, "separate StoreSvrs, each NAME=HOST[:CLIENT_PORT]; three or five for fault tolerance")
+	fs.StringSliceVar(&allocs, "allocs", nil, "separate AllocSvrs, each NAME=HOST[:CLIENT_PORT]; two or more for fault tolerance")
 	fs.StringVar(&p.out, "out", "", "directory to write to")
 	fs.StringVar(&p.data, "data", "/var/lib/seqsvr", "directory on each machine for data and backups; a relative one is inside the node's folder")
 	fs.StringVar(&p.backupURL, "backup-url", "", "s3://BUCKET/FOLDER to which the nodes upload their backups; added nodes and Sets inherit it")
 	fs.StringVar(&p.cluster, "cluster", config.DefaultCluster, "name of the cluster")
 	fs.StringSliceVar(&p.hosts, "hosts", nil, "more names or IP addresses for all node certificates, such as a load balancer's")
-	fs.StringSliceVar(&p.join, "join", nil, "add the nodes to the cluster that runs on these hosts, using the certificate authority in --out, and by default the first run's --data and --hosts")
+	fs.StringSliceVar(&p.join, "join", nil, "add the nodes to the Set whose stores run on these hosts, written as in --nodes or --stores, using the certificate authority in --out, and by default the first run's --data and --hosts")
 	fs.StringSliceVar(&p.spaces, "spaces", nil, terms.SpacesHelp+" (default "+strings.Join(terms.SpaceTexts(terms.DefaultSpaceTexts()), ",")+")")
 	fs.BoolVar(&chat, "chat", false, "add the exact space chat, for conversations, to the default spaces; uid is for inboxes")
 	fs.IntVar(&p.days, "days", 365, "validity of the node and admin certificates")
 	fs.StringVar(&p.set, "set", "", "name of a further Set of the cluster in --out: the nodes form it or, with --join, join it")
+	cmd.MarkFlagsMutuallyExclusive("nodes", "stores")
 	cmd.MarkFlagsMutuallyExclusive("join", "cluster")
 	cmd.MarkFlagsMutuallyExclusive("set", "cluster")
 	return cmd
-}
-
-func (p *initPlan) parseNodes(texts []string) error {
-	if len(texts) < 1 || len(texts) > maxInitNodes {
-		return fmt.Errorf("want 1 to %d nodes, as in n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3", maxInitNodes)
-	}
-	names, ports := map[string]bool{}, map[nodeaddr.Addr]string{}
-	for _, text := range texts {
-		name, addr, err := nodeaddr.ParseNamed(text)
-		n, folder := plannedNode{name, addr}, strings.ToLower(name) // folder names may be case-insensitive
-		switch {
-		case err != nil:
-			return err
-		case folder == adminDir || folder == caDir || folder == backupDir:
-			return fmt.Errorf("the name %q is reserved: choose another", name)
-		case names[folder]:
-			return fmt.Errorf("%q is listed twice", name)
-		case n.RedisPort() > math.MaxUint16:
-			return fmt.Errorf("%q: its Redis port would be %d: choose a lower port", text, n.RedisPort())
-		}
-		for _, port := range []int{addr.Port, addr.Port + nodeaddr.StoreOffset, addr.Port + nodeaddr.RaftOffset, addr.Port + nodeaddr.AdminOffset, n.HTTPPort(), n.RedisPort()} {
-			at := nodeaddr.Addr{Host: strings.ToLower(addr.Host), Port: port}
-			if other := ports[at]; other != "" {
-				return fmt.Errorf("%s and %s would both listen on %s: give them different hosts or ports", other, name, at)
-			}
-			ports[at] = name
-		}
-		names[folder], p.nodes = true, append(p.nodes, n)
-	}
-	return nil
 }
 
 // sharedOptions are saved next to the certificate authority, as the defaults for nodes that join
@@ -247,24 +212,30 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 	path := func(names ...string) string { return shellQuote(filepath.Join(p.out, filepath.Join(names...))) }
 	fmt.Fprintf(w, "Copy each node's folder to its machine, and start it there:\n\n")
 	for _, n := range p.nodes {
-		if p.newCluster() {
-			fmt.Fprintf(w, "  seqsvr create --config %s   # on %s\n", path(n.Name, configFile), n.Addr.Host)
+		file := path(n.Name, n.configFile())
+		if p.newCluster() && n.hasStore {
+			fmt.Fprintf(w, "  %s create --config %s   # on %s\n", n.binary, file, n.Addr.Host)
 		}
-		fmt.Fprintf(w, "  seqsvr run --config %s   # on %s\n", path(n.Name, configFile), n.Addr.Host)
+		fmt.Fprintf(w, "  %s --config %s   # on %s\n", n.start, file, n.Addr.Host)
 	}
-	fmt.Fprintf(w, "\nWith the deb or rpm package, run this there instead:\n\n")
-	fmt.Fprintf(w, "  sudo install -g seqsvr -m 640 FOLDER/* /etc/seqsvr/\n")
-	if p.newCluster() {
-		fmt.Fprintf(w, "  sudo seqsvr create --config /etc/seqsvr/seqsvr.yaml\n")
+	combined := !slices.ContainsFunc(p.nodes, func(n plannedNode) bool { return n.nodeKind != combinedNode })
+	if combined {
+		fmt.Fprintf(w, "\nWith the deb or rpm package, run this there instead:\n\n")
+		fmt.Fprintf(w, "  sudo install -g seqsvr -m 640 FOLDER/* /etc/seqsvr/\n")
+		if p.newCluster() {
+			fmt.Fprintf(w, "  sudo seqsvr create --config /etc/seqsvr/seqsvr.yaml\n")
+		}
+		fmt.Fprintf(w, "  sudo systemctl enable --now --no-block seqsvr\n")
 	}
-	fmt.Fprintf(w, "  sudo systemctl enable --now --no-block seqsvr\n")
 	fmt.Fprintf(w, "\nThen check the cluster:\n\n  . %s\n  seqctl status\n\n", path(adminDir, "env"))
 	if p.set != "" && len(p.join) == 0 {
-		var stores []string
-		for _, n := range p.nodes {
-			stores = append(stores, n.Addr.Store())
+		fmt.Fprintf(w, "Register the Set, and then move keys to it with seqctl set balance:\n\n  seqctl set create %s --stores %s\n\n", p.set, shellQuote(strings.Join(storeAddrs(p.stores()), ",")))
+	}
+	for _, n := range p.nodes {
+		if n.nodeKind == storeNode && len(p.join) > 0 {
+			fmt.Fprintf(w, "Add %s to its Set, and later to the setting stores of that Set's AllocSvrs:\n\n  seqctl --server %s nodes add-store %[1]s --raft %[3]s --addr %s\n\n",
+				n.Name, shellQuote(strings.Join(p.joinedStores(), ",")), shellQuote(n.Addr.Raft()), shellQuote(n.Addr.Store()))
 		}
-		fmt.Fprintf(w, "Register the Set, and then move keys to it with seqctl set balance:\n\n  seqctl set create %s --stores %s\n\n", p.set, shellQuote(strings.Join(stores, ",")))
 	}
 	if p.newCluster() {
 		fmt.Fprintf(w, "Write your application's addresses, CA and token to an environment file:\n\n  seqctl user add app --role allocate --env app.env\n\n")
@@ -274,7 +245,7 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 		fmt.Fprintf(w, "Copy the new nodes' files in %s to Prometheus.\n\n", path(adminDir, prometheusDir))
 	}
 	fmt.Fprintf(w, "Keep %s off the cluster's machines. You need it to add nodes and for\nseqctl certs renew: the certificates expire in %d days.\n", path(caDir), p.days)
-	if len(p.join) > 0 {
+	if combined && len(p.join) > 0 {
 		fmt.Fprintf(w, "\nIf the cluster began as a single node, set join in that node's %s afterwards.\n", configFile)
 	}
 }

@@ -45,8 +45,10 @@ func (p *initPlan) findDirectory() error {
 		if err != nil {
 			return fmt.Errorf("the first Set's addresses in %s: %w", p.envPath(), err)
 		}
-		if slices.ContainsFunc(p.nodes, func(n plannedNode) bool { return n.Addr == addr }) {
-			return cli.Usagef("--nodes: %s is a node of the first Set, according to %s: choose another host or port", addr, p.envPath())
+		for _, n := range p.stores() {
+			if n.Addr == addr {
+				return cli.Usagef("--%s: %s is a node of the first Set, according to %s: choose another host or port", n.flag, addr, p.envPath())
+			}
 		}
 		p.directory = append(p.directory, addr)
 	}
@@ -64,22 +66,17 @@ func (p *initPlan) addServers() error {
 		return err
 	}
 	if p.set == "" {
-		servers.FirstSet = append(p.missingFrom(servers.FirstSet), servers.FirstSet...)
-		servers.All = append(p.missingFrom(servers.All), servers.All...)
+		servers.FirstSet = append(missingFrom(servers.FirstSet, p.stores()), servers.FirstSet...)
+		servers.All = append(missingFrom(servers.All, p.allocs()), servers.All...)
 	} else {
-		servers.All = append(servers.All, p.missingFrom(servers.All)...)
+		servers.All = append(servers.All, missingFrom(servers.All, p.allocs())...)
 	}
 	return cli.WriteAdminEnv(p.envPath(), servers)
 }
 
-// missingFrom returns the new nodes' addresses that a list lacks.
-func (p *initPlan) missingFrom(list []string) (missing []string) {
-	for _, n := range p.nodes {
-		if !slices.Contains(list, n.Addr.String()) {
-			missing = append(missing, n.Addr.String())
-		}
-	}
-	return missing
+// missingFrom returns the nodes' addresses that a list lacks.
+func missingFrom(list []string, nodes []plannedNode) []string {
+	return slices.DeleteFunc(clientAddrs(nodes), func(addr string) bool { return slices.Contains(list, addr) })
 }
 
 // checkCurrent refuses to sign with a CA that admin/ca.crt no longer trusts, as happens after a

@@ -2,7 +2,7 @@ package main
 
 import (
 	"bytes"
-	_ "embed"
+	"embed"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,6 +14,7 @@ import (
 	"text/template"
 	"time"
 
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/files"
 )
@@ -26,8 +27,10 @@ const (
 	day                        = 24 * time.Hour
 )
 
-//go:embed seqsvr.yaml.tmpl
-var configTemplate string
+// The templates of the separate tiers use the blocks that seqsvr.yaml.tmpl defines.
+//
+//go:embed *.yaml.tmpl
+var configTemplates embed.FS
 
 // folder maps file names to their contents.
 type folder map[string][]byte
@@ -132,10 +135,15 @@ func (p *initPlan) stage(staging string) error {
 			return err
 		}
 	}
-	if p.newCluster() {
-		return p.prometheusFolder(caCert).write(filepath.Join(staging, adminDir, prometheusDir))
+	if !p.newCluster() {
+		return nil
 	}
-	return nil
+	if servers := (cli.AdminEnvServers{All: clientAddrs(p.allocs()), FirstSet: clientAddrs(p.stores())}); !slices.Equal(servers.All, servers.FirstSet) {
+		if err := cli.WriteAdminEnv(filepath.Join(staging, adminDir, "env"), servers); err != nil {
+			return err
+		}
+	}
+	return p.prometheusFolder(caCert).write(filepath.Join(staging, adminDir, prometheusDir))
 }
 
 func (p *initPlan) nodeFolder(ca *certs.Authority, n plannedNode) (folder, error) {
@@ -147,25 +155,28 @@ func (p *initPlan) nodeFolder(ca *certs.Authority, n plannedNode) (folder, error
 	if err != nil {
 		return nil, err
 	}
-	var peers []string
-	for _, peer := range p.nodes {
-		peers = append(peers, peer.Name+"="+peer.Addr.String())
+	data := p.data
+	if n.nodeKind != combinedNode && !filepath.IsAbs(data) { // These binaries would look in their working directory.
+		if data, err = filepath.Abs(filepath.Join(p.out, n.Name, data)); err != nil {
+			return nil, err
+		}
 	}
+	templates := template.Must(template.New("").Funcs(template.FuncMap{"quote": strconv.Quote}).ParseFS(configTemplates, "*.tmpl"))
 	var yaml bytes.Buffer
-	err = template.Must(template.New(configFile).Funcs(template.FuncMap{"quote": strconv.Quote}).Parse(configTemplate)).Execute(&yaml, map[string]any{
-		"Cluster": ca.Cluster(), "Name": n.Name, "Addr": n.Addr, "RedisPort": n.RedisPort(), "HTTPPort": n.HTTPPort(),
-		"Spaces": p.spaces, "NewCluster": p.newCluster(),
-		"Set": p.set, "Directory": p.directory, "Peers": peers, "Join": p.joinTargets(n), "Data": filepath.Join(p.data, n.Name), "Backups": filepath.Join(p.data, backupDir),
-		"BackupURL": p.backupURL, "RedisDatabases": p.redisDatabases,
+	err = templates.ExecuteTemplate(&yaml, n.configFile()+".tmpl", map[string]any{
+		"Cluster": ca.Cluster(), "Node": n, "NewCluster": p.newCluster(), "Set": p.set, "Directory": p.directory,
+		"Peers": p.stores(), "Join": p.joinTargets(n), "Stores": slices.Concat(p.joinedStores(), storeAddrs(p.stores())),
+		"Spaces": p.spaces, "RedisDatabases": p.redisDatabases,
+		"Data": filepath.Join(data, n.Name), "Backups": filepath.Join(data, backupDir), "BackupURL": p.backupURL,
 	})
-	return folder{configFile: yaml.Bytes(), n.Name + ".crt": pem.Cert, n.Name + ".key": pem.Key}, err
+	return folder{n.configFile(): yaml.Bytes(), n.Name + ".crt": pem.Cert, n.Name + ".key": pem.Key}, err
 }
 
 // joinTargets returns the addresses through which node n joins the cluster. They include the other
 // new nodes, so that n can rejoin later even if the original node is down.
 func (p *initPlan) joinTargets(n plannedNode) []string {
 	targets := slices.Clone(p.join)
-	for _, other := range p.nodes {
+	for _, other := range p.stores() {
 		if len(p.join) > 0 && other != n {
 			targets = append(targets, other.Addr.String())
 		}
@@ -185,11 +196,7 @@ func (p *initPlan) adminFolder(ca *certs.Authority) (folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	var servers []string
-	for _, n := range p.nodes {
-		servers = append(servers, n.Addr.String())
-	}
 	dir, err := filepath.Abs(filepath.Join(p.out, adminDir))
-	env := fmt.Appendf(nil, adminEnv, shellQuote(dir), shellQuote(strings.Join(servers, ",")))
+	env := fmt.Appendf(nil, adminEnv, shellQuote(dir), shellQuote(strings.Join(clientAddrs(p.allocs()), ",")))
 	return folder{"admin.crt": pem.Cert, "admin.key": pem.Key, "env": env}, err
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/deploy"
 	"github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 )
 
 // prometheusDir is the folder for Prometheus, inside adminDir.
@@ -36,8 +35,7 @@ scrape_configs:
 func (p *initPlan) prometheusTargets() folder {
 	f := folder{}
 	for _, n := range p.nodes {
-		target := nodeaddr.Addr{Host: n.Addr.Host, Port: n.HTTPPort()}
-		f["seqsvr-node-"+n.Name+".yml"] = fmt.Appendf(nil, "- targets: [%q]\n", target.String())
+		f["seqsvr-node-"+n.Name+".yml"] = fmt.Appendf(nil, "- targets: [%q]\n", n.Advertise(n.HTTPPort()))
 	}
 	return f
 }

@@ -20,7 +20,11 @@ func (p *initPlan) chooseRedisDatabases() error {
 		p.redisDatabases = strings.Fields(rediskey.ForChat(spaces).String())
 		return nil
 	}
-	names, _ := fs.Glob(os.DirFS(p.out), "*/"+configFile) // Glob fails only for a malformed pattern.
+	var names []string
+	for _, kind := range []nodeKind{combinedNode, allocNode} {
+		found, _ := fs.Glob(os.DirFS(p.out), "*/"+kind.configFile()) // Glob fails only for a malformed pattern.
+		names = append(names, found...)
+	}
 	var firstPath, first string
 	for _, name := range names {
 		path := filepath.Join(p.out, name)

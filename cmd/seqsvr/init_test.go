@@ -3,12 +3,16 @@ package main
 import (
 	"bytes"
 	"crypto/tls"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/spf13/pflag"
+
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 
@@ -109,6 +113,56 @@ func TestAddedNodesCopyTheRedisMapping(t *testing.T) {
 	expect(t, 0, "init --set s2 --nodes m1=seq-3.invalid --out c")
 	expectMapping("c/n3", "[1=conv, 3=orders]")
 	expectMapping("c/m1", "[1=conv, 3=orders]")
+}
+
+func TestInitWritesSeparateTiers(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for line, why := range map[string]string{
+		"--stores st1=h1":                    "needs both --stores and --allocs",
+		"--allocs a1=h1":                     "needs both --stores and --allocs",
+		"--stores x=h1 --allocs X=h2":        `--allocs: "X" is listed twice`,
+		"--stores s=h1 --allocs a=h1:7110":   "would both listen on h1:7110",
+		"--stores s=h1 --allocs a=127.0.0.1": "cannot reach",
+		"--nodes n=h1 --stores s=h2":         "[nodes stores] were all set",
+		"--stores s=h1:65500 --allocs a=h1":  "choose a lower port",
+	} {
+		expect(t, 2, "init --out c "+line, why)
+	}
+	expect(t, 0, "init --chat --stores st1=h1,st2=h2,st3=h3 --allocs a1=h1,a2=h4:8100 --data disk --out c",
+		"storesvr create --config c/st3/storesvr.yaml", "allocsvr --config c/a2/allocsvr.yaml")
+	expect(t, 0, "init --stores st4=h5 --join h1,h2 --out c", "seqctl --server h1:7110,h2:7110 nodes add-store st4 --raft h5:7120 --addr h5:7110")
+	expect(t, 2, "init --set s2 --stores st5=h5 --allocs a3=h6 --out c", "--stores: h5:7100 is a node of the first Set")
+	expect(t, 0, "init --set s2 --stores st5=h4:8100 --allocs a3=h2 --out c", "seqctl set create s2 --stores h4:8110")
+
+	load := func(file string, c interface {
+		Declare(*pflag.FlagSet)
+		Check(*config.Keys) error
+	}) {
+		keys := config.NewKeys(pflag.NewFlagSet("", pflag.ContinueOnError), c.Declare)
+		noError(t, keys.Load(file, func(string) (string, bool) { return "", false }))
+		noError(t, c.Check(keys))
+	}
+	var first, joined, further config.StoreSvr
+	var alloc config.AllocSvr
+	load("c/st1/storesvr.yaml", &first)
+	load("c/st4/storesvr.yaml", &joined)
+	load("c/st5/storesvr.yaml", &further)
+	load("c/a3/allocsvr.yaml", &alloc)
+	out, err := filepath.Abs("c")
+	noError(t, err)
+	for _, tc := range []struct {
+		got  []any
+		want string
+	}{
+		{[]any{first.Bootstrap, len(first.PeerList), first.InitialAdmin, first.Data}, "[true 3 admin " + out + "/st1/disk/st1]"},
+		{[]any{joined.Bootstrap, joined.Peers, joined.Security.Files.Key}, "[false [] " + out + "/st4/st4.key]"},
+		{[]any{further.Set, further.Directory}, "[s2 [h5:7110 h1:7110 h2:7110 h3:7110]]"},
+		{[]any{alloc.Stores, alloc.RedisDatabases, alloc.AdminAdvertise}, "[[h4:8110] map[0:[uid chat]] h2:7130]"},
+	} {
+		if got := fmt.Sprint(tc.got); got != tc.want {
+			t.Errorf("got %s, want %s", got, tc.want)
+		}
+	}
 }
 
 func TestInitKeepsAPrometheusTargetForEveryNode(t *testing.T) {

@@ -176,7 +176,7 @@ func (c *AllocSvr) Check(k *Keys) error {
 	}
 	add(atLeast(k, "stop-timeout", c.StopTimeout, stopTimeoutMin)...)
 	add(checkMaxMessageBytes(k, c.MaxMessageBytes)...)
-	add(c.Security.check(k, c.endpoints())...)
+	add(c.Security.check(k, c.Node, c.endpoints())...)
 	add(c.Log.check(k)...)
 	return errors.Join(problems...)
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
-	"github.com/seqsvr/seqsvr/internal/access"
 )
 
 // Combined is the configuration of seqsvr run, which runs a StoreSvr and an AllocSvr in one
@@ -23,13 +22,11 @@ type Combined struct {
 	Alloc AllocSvr
 	// Join lists members of the existing Set that this node joins.
 	Join []string
-	// InitialAdmin is a user to create at bootstrap; empty for none.
-	InitialAdmin string
 
 	advertiseHost, listenHost string
 	redisAdvertise            string
 	peers                     []string
-	arenaDir, tlsDir          string
+	arenaDir                  string
 	storeFlags                *pflag.FlagSet
 }
 
@@ -81,8 +78,6 @@ func (c *Combined) Declare(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&c.peers, "peers", nil, "initial nodes, including this one, each NAME=HOST[:CLIENT_PORT] or NAME=RAFT_ADDR/STORE_ADDR; empty for a single node")
 	fs.StringSliceVar(&c.Join, "join", nil, "join an existing cluster through these nodes, each HOST[:CLIENT_PORT], and never bootstrap one")
 	fs.StringVar(&c.arenaDir, "arena-dir", "", "directory of the arena, on a memory file system (default: /dev/shm)")
-	fs.StringVar(&c.tlsDir, "tls-dir", "", "directory with ca.crt, NODE.crt and NODE.key, as defaults for tls_ca, tls_cert and tls_key")
-	fs.StringVar(&c.InitialAdmin, "initial-admin", "", "administrator to create at bootstrap, who logs in with a client certificate")
 	c.declareAddresses(fs)
 }
 
@@ -96,13 +91,11 @@ func (c *Combined) Locate(k *Keys) error {
 	if problems := checkName(k, "node", a.Node); problems != nil {
 		return problems[0]
 	}
-	if err := k.absolutePaths("data", "backup-dir", "arena-dir", "tls-dir", "tls-cert", "tls-key", "tls-ca"); err != nil {
+	if err := k.absolutePaths("data", "backup-dir", "arena-dir", "tls-cert", "tls-key", "tls-ca"); err != nil {
 		return err
 	}
-	if f := &a.Security.Files; c.tlsDir != "" {
-		f.CA = cmp.Or(f.CA, filepath.Join(c.tlsDir, "ca.crt"))
-		f.Cert = cmp.Or(f.Cert, filepath.Join(c.tlsDir, a.Node+".crt"))
-		f.Key = cmp.Or(f.Key, filepath.Join(c.tlsDir, a.Node+".key"))
+	if err := a.Security.locate(k, a.Node); err != nil {
+		return err
 	}
 	return errors.Join(c.resolveAddresses(k)...)
 }
@@ -129,7 +122,7 @@ func (c *Combined) Check(k *Keys) error {
 		problems = append(problems, k.Problem("data", "%v", err))
 	}
 	// The StoreSvr and the AllocSvr share some settings, so remove duplicate errors.
-	for _, tier := range []error{a.Check(c.allocKeys(k)), s.Check(storeKeys(k)), errors.Join(c.checkInitialAdmin(k))} {
+	for _, tier := range []error{a.Check(c.allocKeys(k)), s.Check(storeKeys(k))} {
 		var joined interface{ Unwrap() []error }
 		if !errors.As(tier, &joined) {
 			continue
@@ -160,14 +153,9 @@ func (c *Combined) mirrorSharedKeys(k *Keys) (err error) {
 }
 
 func (c *Combined) allocKeys(k *Keys) *Keys {
-	names := map[string]string{
-		"rpc-listen": "listen", "redis-listen": "redis", "http-listen": "http",
-		"arena": "arena-dir", "stores": "peers",
-	}
-	if c.tlsDir != "" && !k.given("tls-cert") {
-		names["tls-cert"] = "tls-dir"
-	}
-	return k.renamed(names)
+	return k.renamed(map[string]string{
+		"rpc-listen": "listen", "redis-listen": "redis", "http-listen": "http", "arena": "arena-dir", "stores": "peers",
+	})
 }
 
 func storeKeys(k *Keys) *Keys { return k.renamed(map[string]string{"rpc-listen": "store-listen"}) }
@@ -178,17 +166,4 @@ func (c *Combined) arenaPath() string {
 	sum := sha256.Sum256([]byte(c.Store.Data))
 	path := region.DefaultPath(c.Alloc.Cluster, fmt.Sprintf("%s-%x", c.Alloc.Node, sum[:4]), "arena")
 	return filepath.Join(cmp.Or(c.arenaDir, filepath.Dir(path)), filepath.Base(path))
-}
-
-func (c *Combined) checkInitialAdmin(k *Keys) error {
-	if c.InitialAdmin == "" {
-		return nil
-	}
-	if !c.Alloc.Security.secure() {
-		return k.Problem("initial-admin", "requires TLS, because that user logs in with a certificate")
-	}
-	if _, err := (access.Users{}).Add(access.User{Name: c.InitialAdmin, Role: access.Admin}, "unused"); err != nil {
-		return k.Problem("initial-admin", "%v", err)
-	}
-	return nil
 }

@@ -84,6 +84,9 @@ func checkMemory(k *Keys, settings string, mb int) {
 }
 
 func (s *Security) preflight(k *Keys, cluster, node, advertised string) error {
+	if s.dir != "" && !k.given("tls-cert") {
+		k = k.renamed(map[string]string{"tls-cert": "tls-dir"})
+	}
 	if !s.secure() {
 		return nil
 	}

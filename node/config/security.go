@@ -1,7 +1,9 @@
 package config
 
 import (
+	"cmp"
 	"net/netip"
+	"path/filepath"
 
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
@@ -14,6 +16,8 @@ type Security struct {
 	Files certs.Files
 	// Insecure allows listening beyond loopback without TLS, which gives any client full access.
 	Insecure bool
+	// dir holds the files that are not named.
+	dir string
 	// The open field holds a non-loopback address on which the node listens without TLS, if any.
 	open string
 }
@@ -22,10 +26,25 @@ func (s *Security) declare(fs *pflag.FlagSet) {
 	fs.StringVar(&s.Files.Cert, "tls-cert", "", "this node's certificate file (see seqctl certs node); empty for no TLS")
 	fs.StringVar(&s.Files.Key, "tls-key", "", "private key file for the certificate")
 	fs.StringVar(&s.Files.CA, "tls-ca", "", "CA certificate file of the cluster")
+	fs.StringVar(&s.dir, "tls-dir", "", "directory with ca.crt, NODE.crt and NODE.key, as defaults for tls_ca, tls_cert and tls_key; relative to the configuration file")
 	fs.BoolVar(&s.Insecure, "insecure", false, "give full access to any client that connects; without it, a node reachable from other machines requires TLS")
 }
 
-func (s *Security) check(k *Keys, endpoints []endpoint) (problems []error) {
+// locate fills in the files that tls_dir implies.
+func (s *Security) locate(k *Keys, node string) error {
+	if err := k.absolutePaths("tls-dir"); err != nil || s.dir == "" {
+		return err
+	}
+	s.Files.CA = cmp.Or(s.Files.CA, filepath.Join(s.dir, "ca.crt"))
+	s.Files.Cert = cmp.Or(s.Files.Cert, filepath.Join(s.dir, node+".crt"))
+	s.Files.Key = cmp.Or(s.Files.Key, filepath.Join(s.dir, node+".key"))
+	return nil
+}
+
+func (s *Security) check(k *Keys, node string, endpoints []endpoint) (problems []error) {
+	if err := s.locate(k, node); err != nil {
+		return []error{err}
+	}
 	if s.secure() {
 		for _, f := range []struct{ flag, value string }{{"tls-cert", s.Files.Cert}, {"tls-key", s.Files.Key}, {"tls-ca", s.Files.CA}} {
 			if f.value == "" {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/memory"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -41,6 +42,8 @@ type StoreSvr struct {
 	TestLogDelay                       string
 	Security                           Security
 	Log                                Log
+	// InitialAdmin is a user to create at bootstrap; empty for none.
+	InitialAdmin string
 	// PeerList and SpaceList are the parsed forms of Peers and Spaces.
 	PeerList  []Peer
 	SpaceList []terms.Space
@@ -88,6 +91,7 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	declareAllowedHosts(fs, &c.HTTPAllowedHosts)
 	fs.BoolVar(&c.Pprof, "pprof", false, "serve /debug/pprof on the HTTP port")
 	fs.StringVar(&c.TestLogDelay, "test-log-delay", "", "for tests of slow disks only, never in production: each write to the Raft log takes longer by the duration in this file, e.g. 2s")
+	fs.StringVar(&c.InitialAdmin, "initial-admin", "", "administrator to create at bootstrap, who logs in with a client certificate")
 	c.Security.declare(fs)
 	c.Log.declare(fs)
 }
@@ -150,7 +154,8 @@ func (c *StoreSvr) Check(k *Keys) error {
 		add(k.Problem("spaces", "%v", err))
 	}
 	add(c.checkPeers(k)...)
-	add(c.Security.check(k, c.endpoints())...)
+	add(c.Security.check(k, c.Node, c.endpoints())...)
+	add(c.checkInitialAdmin(k))
 	add(c.Log.check(k)...)
 	return errors.Join(problems...)
 }
@@ -221,4 +226,17 @@ func (c *StoreSvr) checkPeers(k *Keys) (problems []error) {
 		k.warn("peers", "%d nodes tolerate no more failures than %d: use an odd number", n, n-1)
 	}
 	return problems
+}
+
+func (c *StoreSvr) checkInitialAdmin(k *Keys) error {
+	if c.InitialAdmin == "" {
+		return nil
+	}
+	if !c.Security.secure() {
+		return k.Problem("initial-admin", "requires TLS, because that user logs in with a certificate")
+	}
+	if _, err := (access.Users{}).Add(access.User{Name: c.InitialAdmin, Role: access.Admin}, "unused"); err != nil {
+		return k.Problem("initial-admin", "%v", err)
+	}
+	return nil
 }

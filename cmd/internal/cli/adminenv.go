@@ -13,7 +13,7 @@ import (
 
 // This file reads and changes the lists of servers in the admin/env file of seqsvr init.
 
-// directoryLine lists the nodes of the first Set. It is written when a second Set is added.
+// directoryLine lists the nodes of the first Set. It is written if they are not the servers in SEQ_SERVER.
 var directoryLine = regexp.MustCompile(`(?m)^seq_first_set=['"]?([^'"\s]*)['"]?\n?`)
 
 // serverLine lists the nodes of all Sets. Without a directoryLine, they all belong to the first.
@@ -26,7 +26,8 @@ var ErrNoServers = errors.New("does not set SEQ_SERVER")
 type AdminEnvServers struct {
 	// All is the value of SEQ_SERVER.
 	All []string
-	// FirstSet is where the nodes of a further Set find the directory.
+	// FirstSet is where the nodes of a further Set find the directory. A separate store is listed with
+	// the client port from which its own ports derive.
 	FirstSet []string
 }
 
