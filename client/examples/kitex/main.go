@@ -1,65 +1,56 @@
-// Command kitex calls the Seq and Ids services through generated Kitex clients.
+// Command kitex calls the Seq and Ids services through generated Kitex clients, with TLS, a token and
+// retries. It reads the variables that `seqctl user add app --role allocate --env FILE` writes:
+// SEQ_SERVER, SEQ_CA, SEQ_TOKEN and SEQ_CLUSTER_ID. Without them, it calls `seqsvr dev`:
 //
-//	go run ./client/examples/kitex -server 127.0.0.1:7100
-//
-// If the cluster has users, set SEQ_TOKEN.
+//	go run ./client/examples/kitex
 package main
 
 import (
+	"cmp"
 	"context"
-	"flag"
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
-
-	"github.com/cloudwego/kitex/client"
-	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/metadata"
-	"github.com/cloudwego/kitex/transport"
+	"uuid"
 
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb/ids"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb/seq"
 )
 
 func main() {
-	server := flag.String("server", "127.0.0.1:7100", "client port of any AllocSvr")
-	flag.Parse()
-	if err := run(os.Stdout, *server, os.Getenv("SEQ_TOKEN")); err != nil {
+	c, err := connect(settings{
+		Servers: strings.Split(cmp.Or(os.Getenv("SEQ_SERVER"), "127.0.0.1:7100"), ","),
+		CAFile:  os.Getenv("SEQ_CA"), Token: os.Getenv("SEQ_TOKEN"), ClusterID: os.Getenv("SEQ_CLUSTER_ID"),
+	})
+	if err == nil {
+		err = run(os.Stdout, c)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "error:", err)
 		os.Exit(1)
 	}
 }
 
-func run(out io.Writer, server, token string) error {
+func run(out io.Writer, c *connection) error {
+	// The deadline must outlast a machine loss, which takes an election and a lease.
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	if token != "" {
-		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
-	}
-	// This repository's generated clients use gRPC by default. An Ids client that you generate
-	// yourself needs the WithTransportProtocol option.
-	options := []client.Option{client.WithHostPorts(server), client.WithTransportProtocol(transport.GRPC)}
 
-	seqClient, err := seq.NewClient("seqsvr", options...)
+	// The message's ID is the request ID, so that a retry gets the same number.
+	messageID := uuid.New()
+	reply, err := retry(ctx, c, func(ctx context.Context, n node) (*seqpb.AllocReply, error) {
+		return n.seq.Alloc(ctx, &seqpb.AllocRequest{Uids: []uint64{42}, RequestIds: [][]byte{messageID[:]}})
+	})
 	if err != nil {
 		return err
 	}
-	reply, err := seqClient.Alloc(ctx, &seqpb.AllocRequest{Uids: []uint64{42}})
-	if err != nil {
-		return err
-	}
-	// A call can succeed while some of its keys fail.
-	if len(reply.Failures) > 0 {
-		return fmt.Errorf("uid 42: %v: %s", reply.Failures[0].Code, reply.Failures[0].Message)
-	}
+	// A call for one key fails as a whole. With several keys, also check reply.Failures.
 	fmt.Fprintln(out, "sequence number:", reply.First[0])
 
-	idsClient, err := ids.NewClient("seqsvr", options...)
-	if err != nil {
-		return err
-	}
-	created, err := idsClient.New(ctx, &seqpb.NewIdsRequest{Kind: "snowflake", Count: 1})
+	created, err := retry(ctx, c, func(ctx context.Context, n node) (*seqpb.NewIdsReply, error) {
+		return n.ids.New(ctx, &seqpb.NewIdsRequest{Kind: "snowflake", Count: 1})
+	})
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,8 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -10,14 +12,18 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/cloudwego/kitex/client"
 
+	seqsvr "github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/testkit/certstest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	server "github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/ids"
@@ -43,11 +49,11 @@ func TestBundledKitexClientsCanCallCluster(t *testing.T) {
 	c := startCluster(t)
 	addr := c.Endpoints().RPC
 	var out strings.Builder
-	must(t, run(&out, addr, ""))
+	must(t, run(&out, mustConnect(t, settings{Servers: []string{addr}})))
 	checkOutput(t, out.String(), 1)
 
 	at := client.WithHostPorts(addr)
-	idsClient, seqClient, adminClient := ids.MustNewClient("seqsvr", at), seq.MustNewClient("seqsvr", at), setadmin.MustNewClient("seqsvr", at)
+	idsClient, seqClient := ids.MustNewClient("seqsvr", at), seq.MustNewClient("seqsvr", at)
 	defer runtime.KeepAlive(seqClient) // Kitex closes the streams of a client that is garbage-collected.
 	if reply, err := idsClient.New(t.Context(), &seqpb.NewIdsRequest{Kind: "uuid7", Count: 3}); len(reply.GetIds()) != 3 {
 		t.Errorf("New: %v, %v", reply, err)
@@ -57,20 +63,69 @@ func TestBundledKitexClientsCanCallCluster(t *testing.T) {
 	if values, err := stream.Recv(); len(values.GetCurrent()) != 1 || values.Current[0] != 1 {
 		t.Errorf("WatchKeys: %v, %v", values, err)
 	}
+}
 
-	token := access.NewToken()
-	hash := access.HashToken(token)
-	added, err := adminClient.UserAdd(t.Context(), &seqpb.UserAddRequest{User: &seqpb.User{Name: "admin", Role: "admin", TokenHash: hash[:]}})
+func mustConnect(t *testing.T, s settings) *connection {
+	t.Helper()
+	c, err := connect(s)
+	must(t, err)
+	return c
+}
+
+func TestExampleOutlastsAMachineLossWithTLSAndAToken(t *testing.T) {
+	testenv.Slow(t)
+	ca := certstest.New(t, "prod")
+	c := cluster.StartFor(t, cluster.Options{
+		Name: ca.Cluster(), Stores: 1, Allocs: 2,
+		Store: func(s *server.StoreConfig) { s.Certs = ca.Own(s.ID) },
+		Alloc: func(a *server.AllocConfig) { a.Certs = ca.Own(a.Node) },
+	})
+	s := settings{Servers: c.Addrs(), CAFile: ca.Files("client").CA, Token: access.NewToken(), ClusterID: c.Alloc(0).ClusterID()}
+	hash := access.HashToken(s.Token)
+	secure := ca.Client(ca.Of("admin", time.Hour))
+	secure.ServerName = "localhost"
+	admin := setadmin.MustNewClient("seqsvr", client.WithHostPorts(s.Servers[0]), client.WithGRPCTLSConfig(secure), client.WithConnectTimeout(time.Minute))
+	added, err := admin.UserAdd(t.Context(), &seqpb.UserAddRequest{User: &seqpb.User{Name: "admin", Role: "admin", TokenHash: hash[:]}})
 	if err != nil || added.Refusal != nil {
 		t.Fatalf("UserAdd: %v, %v", added, err)
 	}
-	testenv.Eventually(t, time.Minute, "the AllocSvr to learn of the user", c.Alloc(0).Guard().HasUsers)
-	if err := run(io.Discard, addr, ""); err == nil {
-		t.Error("the example ran without a token")
+	for i := range s.Servers {
+		testenv.Eventually(t, time.Minute, "the AllocSvr to learn of the user", c.Alloc(i).Guard().HasUsers)
 	}
+
+	anonymous := s
+	anonymous.Token = ""
+	if err := run(io.Discard, mustConnect(t, anonymous)); err == nil || errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("without a token, the error is %v; want a refusal that is not retried", err)
+	}
+	foreign := s
+	foreign.ClusterID = strings.Repeat("1", len(s.ClusterID))
+	current := func(ctx context.Context, n node) (*seqpb.CurrentReply, error) {
+		return n.seq.Current(ctx, &seqpb.CurrentRequest{Uids: []uint64{42}})
+	}
+	if _, err := retry(testenv.Within(t, time.Second), mustConnect(t, foreign), current); err == nil {
+		t.Error("a call for another cluster was served")
+	}
+
+	// The first address is that of the key's owner, which is then lost.
+	sdk, err := seqsvr.Dial(t.Context(), s.Servers, seqsvr.WithCAFile(s.CAFile), seqsvr.WithToken(s.Token))
+	must(t, err)
+	defer sdk.Close()
+	route, err := sdk.Route(t.Context(), seqsvr.UID(42))
+	must(t, err)
+	owner := slices.Index(s.Servers, route.Addr)
+	s.Servers[0], s.Servers[owner] = s.Servers[owner], s.Servers[0]
+	conn := mustConnect(t, s)
+	var out strings.Builder
+	must(t, run(&out, conn))
+	checkOutput(t, out.String(), 1)
+	c.Alloc(owner).Kill()
 	out.Reset()
-	must(t, run(&out, addr, token))
-	checkOutput(t, out.String(), 2)
+	must(t, run(&out, conn))
+	var number int
+	if fmt.Sscanf(out.String(), "sequence number: %d", &number); number <= 1 {
+		t.Errorf("after the loss, the example prints %q", &out)
+	}
 }
 
 func TestExampleWorksWithClientsGeneratedInAnotherModule(t *testing.T) {
@@ -86,7 +141,7 @@ func TestExampleWorksWithClientsGeneratedInAnotherModule(t *testing.T) {
 		"module github.com/seqsvr/seqsvr", "module example.com/app",
 		"github.com/seqsvr/seqsvr/proto/gen/seqpb", "example.com/app/kitex_gen/seqsvr/seqpb",
 	)
-	for _, file := range []string{root + "go.mod", root + "go.sum", "main.go"} {
+	for _, file := range []string{root + "go.mod", root + "go.sum", "main.go", "connection.go"} {
 		text, err := os.ReadFile(file)
 		must(t, err)
 		must(t, os.WriteFile(filepath.Join(dir, filepath.Base(file)), []byte(rename.Replace(string(text))), 0o600))
@@ -111,5 +166,6 @@ func TestExampleWorksWithClientsGeneratedInAnotherModule(t *testing.T) {
 		command("go", "tool", "kitex", "-module", "example.com/app", "-I", idl, proto)
 	}
 	command("go", "build", "-o", "app", ".")
-	checkOutput(t, command("./app", "-server", startCluster(t).Endpoints().RPC), 1)
+	t.Setenv("SEQ_SERVER", startCluster(t).Endpoints().RPC)
+	checkOutput(t, command("./app"), 1)
 }
