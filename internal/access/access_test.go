@@ -251,7 +251,8 @@ func TestEveryAccessRuleNameStartsWithAProtocol(t *testing.T) {
 }
 
 func TestBrowserLoginTicketIsValidForOneUserAndExpires(t *testing.T) {
-	g, now := NewGuard(), time.Unix(1_800_000_000, 0)
+	g := NewGuard()
+	now := g.started
 	u := listOf(t, adminUser, User{Name: "app", Role: Read, Token: HashToken("a")}, User{Name: Anonymous, Role: Read})
 	g.Learn(u)
 	app := g.Login(Caller{}, "a").Ticket(now)
@@ -263,7 +264,7 @@ func TestBrowserLoginTicketIsValidForOneUserAndExpires(t *testing.T) {
 	if got := g.Redeem(Caller{Addr: "h:1"}, app, now.Add(TicketLasts-time.Second)).User(); got != "app" {
 		t.Errorf("the ticket is %q's", got)
 	}
-	for name, bad := range map[string]string{"none": "", "another name": "boss" + app[3:], "longer": strings.Replace(app, ":18", ":19", 1), "cut off": app[:len(app)-1]} {
+	for name, bad := range map[string]string{"none": "", "another name": "boss" + app[3:], "longer": strings.Replace(app, ":1", ":2", 1), "cut off": app[:len(app)-1]} {
 		if got := g.Redeem(Caller{}, bad, now).User(); got != "" {
 			t.Errorf("%s: it is %q's", name, got)
 		}

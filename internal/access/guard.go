@@ -21,11 +21,14 @@ type Guard struct {
 	// Set this field before the node opens its ports.
 	Starting <-chan struct{}
 
-	index atomic.Pointer[userIndex]
+	index   atomic.Pointer[userIndex]
+	started time.Time
 
 	mu      sync.Mutex
 	holds   map[*hold]struct{}
 	changed chan struct{}
+	// revoked has, for each user who has logged out, the time when the latest revoked ticket was issued.
+	revoked map[string]time.Time
 }
 
 type userIndex struct {
@@ -53,7 +56,7 @@ type member struct {
 
 // NewGuard returns a Guard that has no user list yet.
 func NewGuard() *Guard {
-	g := &Guard{holds: map[*hold]struct{}{}, changed: make(chan struct{})}
+	g := &Guard{started: time.Now(), holds: map[*hold]struct{}{}, changed: make(chan struct{}), revoked: map[string]time.Time{}}
 	g.index.Store(&userIndex{})
 	return g
 }

@@ -15,6 +15,8 @@ const TicketLasts = 12 * time.Hour
 
 // A ticket is a signed, expiring credential that a browser stores in place of the user's token. Any
 // node can verify it. Removing the user or changing the user's token invalidates it.
+//
+// A node keeps logouts only in memory, so it rejects every ticket that was issued before it started.
 
 // Ticket returns a ticket for a logged-in user, and "" for any other caller.
 func (l *Login) Ticket(now time.Time) string {
@@ -22,7 +24,7 @@ func (l *Login) Ticket(now time.Time) string {
 		return ""
 	}
 	s := l.resolve()
-	return s.by.ticket(&s.user.User, now.Add(TicketLasts).Unix())
+	return s.by.ticket(&s.user.User, now)
 }
 
 // Redeem logs a caller in with a browser's login ticket. If the ticket is invalid, the caller is
@@ -31,19 +33,43 @@ func (g *Guard) Redeem(c Caller, ticket string, now time.Time) *Login {
 	if g == nil {
 		return nil
 	}
-	name, rest, _ := strings.Cut(ticket, ":")
-	until, _, _ := strings.Cut(rest, ":")
-	k := g.index.Load()
-	m, there := k.byName[name]
-	end, err := strconv.ParseInt(until, 10, 64)
-	if there && err == nil && now.Unix() < end && hmac.Equal([]byte(ticket), []byte(k.ticket(&m.User, end))) {
-		c.User = name
+	if user, issued, ok := g.index.Load().verify(ticket, now); ok {
+		g.mu.Lock()
+		if !issued.Before(g.started) && issued.After(g.revoked[user]) {
+			c.User = user
+		}
+		g.mu.Unlock()
 	}
 	return g.Login(c, "")
 }
 
-func (k *userIndex) ticket(u *User, until int64) string {
-	text := fmt.Sprintf("%s:%d", u.Name, until)
+// Revoke ends a ticket on this node, together with the earlier tickets of its user. It reports
+// whether the ticket is genuine and has not expired, in which case other nodes may still accept it.
+func (g *Guard) Revoke(ticket string, now time.Time) bool {
+	if g == nil {
+		return false
+	}
+	user, issued, ok := g.index.Load().verify(ticket, now)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if ok && issued.After(g.revoked[user]) {
+		g.revoked[user] = issued
+	}
+	return ok
+}
+
+// verify checks a ticket's signature and its age.
+func (k *userIndex) verify(ticket string, now time.Time) (user string, issued time.Time, ok bool) {
+	user, rest, _ := strings.Cut(ticket, ":")
+	digits, _, _ := strings.Cut(rest, ":")
+	m, known := k.byName[user]
+	nanoseconds, err := strconv.ParseInt(digits, 10, 64)
+	issued = time.Unix(0, nanoseconds)
+	return user, issued, known && err == nil && now.Sub(issued) < TicketLasts && hmac.Equal([]byte(ticket), []byte(k.ticket(&m.User, issued)))
+}
+
+func (k *userIndex) ticket(u *User, issued time.Time) string {
+	text := fmt.Sprintf("%s:%d", u.Name, issued.UnixNano())
 	h := hmac.New(sha256.New, k.key[:])
 	fmt.Fprintf(h, "ticket %s ", text)
 	h.Write(u.Token[:])
