@@ -107,7 +107,7 @@ func TestConsoleIsUsableByKeyboard(t *testing.T) {
 	// Avoid chromedp.KeyEvent, which could also type the "/" shortcut into the search field.
 	p.call(input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyDown, Key: "/", Text: "/"})
 	p.call(input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyUp, Key: "/"})
-	p.do(chromedp.WaitReady("#q:focus"), chromedp.KeyEvent("conv tabbed\r"))
+	p.do(chromedp.WaitReady("#q:focus"), chromedp.KeyEvent("tabbed\r"))
 	p.sees("#record", "conv tabbed")
 	p.run(`location.hash = "#overview"`)
 	p.sees("#verdict", "served")

@@ -232,7 +232,9 @@ func TestChatDemoOpensOnTheExactSpaceAndOffersTheOrdinaryOne(t *testing.T) {
 	p.sees("#same", "--space uid")
 	p.click("#exact")
 	p.sees("#same", "--space chat")
-	d.open(t, "#key/alice:bob").sees("#record", "chat alice:bob")
+	p = d.open(t, "#key/alice:bob")
+	p.sees("#record", "chat alice:bob")
+	p.sees("#hint", "a name is in chat")
 }
 
 func TestConsoleReconnectsAfterServerRestart(t *testing.T) {
@@ -330,8 +332,7 @@ func TestConsoleShowsNewCounterValueWithoutReload(t *testing.T) {
 	p.do(chromedp.Evaluate[chromedp.Void](`void fetch("/v1/alloc", {method: "POST", body: '{"space":"conv","key":"live","n":7}'})`))
 	p.sees("#big", "7")
 	p.sees("#facts", "served by")
-	p.do(chromedp.SetValue(chromedp.CSS("#q"), "uid abc"))
-	p.click("#find button")
+	p.find("uid", "abc")
 	p.sees("#hint", "abc")
 }
 

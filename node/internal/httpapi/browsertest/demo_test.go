@@ -1,6 +1,7 @@
 package browsertest
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -55,4 +56,45 @@ func TestChatDemoStartsAgainWithANewCluster(t *testing.T) {
 	d = startDev(flags...)
 	p.sees("#say", "It got 1")
 	p.holds(`[...document.querySelectorAll(".chat")].every(chat => chat.children.length === 1 && chat.textContent.includes("Luigi"))`)
+}
+
+// Another view is shown while the node returns and is drained, so the demonstration never sees it take sections.
+func TestChatDemoGoesOnAfterTheUnpluggedNodeIsDrained(t *testing.T) {
+	needsBrowser(t)
+	d := startDev("--stores", "1", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	t.Cleanup(d.stop)
+	p := d.open(t, "#try")
+	p.sendFirstMessage()
+	node := p.get(chromedp.Text(chromedp.CSS(".machine.serves b")))
+	p.click("#plug")
+	p.sees("#service", "no power")
+	p.run(`location.hash = "#overview"`)
+	p.sees("#events", "was lost")
+	p.click(`[data-alloc="` + node + `"] button`)
+	p.click("#ask .main")
+	p.sees("#done", "is drained")
+	p.run(`location.hash = "#try"`)
+	p.holds(`!document.querySelector("#plug").disabled && !document.querySelector("#service").textContent.includes("no power")`)
+}
+
+func TestChatDemoKeepsItsMessageIfTheKillRequestFails(t *testing.T) {
+	p := open(t, "#try")
+	p.sendFirstMessage()
+	p.run(`{ const ask = fetch; fetch = (path, o) => path === "v1/dev/kill" ? Promise.reject(new TypeError("Failed to fetch")) : ask(path, o); }`)
+	p.click("#kill")
+	p.sees("#say", "may not have happened")
+	p.click("#phone0 form button")
+	p.holds(`[...document.querySelectorAll("#phone1 .chat .n")].map(n => n.textContent).join() === "1,2,3" && !document.querySelector(".chat .foreign, .chat .lost")`)
+}
+
+func TestChatDemoConcludesWhileTheChatGoesOn(t *testing.T) {
+	for view, conclusion := range map[string]string{"#try": "No number is skipped", "?kind=ordinary#try": "It declares the gap"} {
+		p := startSmall(t).open(t, view)
+		p.sendFirstMessage()
+		p.click("#plug")
+		p.run(`setInterval(() => document.querySelector("#phone1 form button").click(), 300)`)
+		p.sees("#say", conclusion)
+		count := p.get(chromedp.Evaluate[int](`document.querySelectorAll("#phone0 .chat li").length`))
+		p.holds(fmt.Sprintf(`document.querySelectorAll("#phone0 .chat li").length > %d && document.querySelector("#say").textContent.includes(%q)`, count+1, conclusion))
+	}
 }

@@ -1,6 +1,7 @@
 package browsertest
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/chromedp/cdproto/cdp"
@@ -14,9 +15,9 @@ func (p page) showsOnly(number string) {
 	p.holds(`document.querySelector("#big")?.textContent.replaceAll("\u202f", "") === "` + number + `"`)
 }
 
-func (p page) find(text string) {
+func (p page) find(space, name string) {
 	p.Helper()
-	p.do(chromedp.SetValue(chromedp.CSS("#q"), text))
+	p.run(fmt.Sprintf(`document.querySelector("#space").value = %q; document.querySelector("#q").value = %q`, space, name))
 	p.click("#find button")
 }
 
@@ -48,10 +49,11 @@ func TestKeyScreenIsNotLiveWhileTheKeyIsUnavailable(t *testing.T) {
 		const ask = fetch;
 		window.down = true;
 		fetch = (path, o) => !window.down || !/^v1.(current|gaps)/.test(path) ? ask(path, o)
-			: Promise.resolve(Response.json({kind: "not_ready", detail: "no quorum"}, {status: 503}));
+			: Promise.resolve(Response.json({kind: "not_ready", status: 503, detail: "no quorum"}, {status: 503}));
 	}`)
 	seqctl(t, "", "--space", "conv", "alloc", "outage", "-n", "10")
-	p.sees("#asof", "no quorum")
+	p.sees("#asof", "no node serves it")
+	p.holds(`document.querySelector("#asof").title === "no quorum"`)
 	p.sees("#pulse", "No data")
 	p.holds(`!document.querySelector("#gaps").textContent`)
 	p.run(`window.down = false`)
@@ -78,11 +80,18 @@ func TestKeyScreenFindsAnyNameAndRoundsNoNumber(t *testing.T) {
 	p.run(`document.querySelector("#big").textContent = ""`)
 	p.click("#find button")
 	p.showsOnly("801")
-	p.find("team room")
+	p.find("conv", "edge")
+	p.showsOnly("802")
+	p.find("conv", "edge ")
+	p.showsOnly("801")
+	p.find("cnov", "edge")
+	p.sees("#hint.wrong", "cnov")
+	p.holds(`!document.querySelector("#record").textContent`)
+	p.find("", "team room")
 	p.showsOnly("803")
-	p.find("a/b")
+	p.find("", "a/b")
 	p.showsOnly("804")
-	p.find("conv huge")
+	p.find("conv", "huge")
 	p.showsOnly("9007199254740993")
 	p.sees("#gaps", "740\u202f993")
 

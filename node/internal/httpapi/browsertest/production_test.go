@@ -88,7 +88,7 @@ func TestConsoleOfProductionClusterFromHealthyToNoQuorum(t *testing.T) {
 	c := initProduction(t)
 	c.start(0)
 	c.shell("until seqsvr health --config n1/seqsvr.yaml 2>&1 | grep 'not ready'; do sleep 0.2; done")
-	p := (&dev{address: "https://" + c.hosts[0] + ":17180/"}).open(t, "#try")
+	p := (&dev{address: c.console(0)}).open(t, "#try")
 	p.sees("#problems", "Start all initial nodes")
 	p.look("production-bootstrap")
 

@@ -45,7 +45,7 @@ func TestCommandsCopiedFromConsoleQuoteKeysForTheShell(t *testing.T) {
 	for _, name := range []string{"room; echo $(id)", "it's `a` \"b\" \\ $& !x *", "--help", "a\x03b\x1b[201~", "群 1"} {
 		p.run(`location.hash = "#key/conv/` + url.PathEscape(name) + `"`)
 		p.sees("#same", "route")
-		line := p.get(chromedp.Poll[string](`document.querySelector("#q").value === decodeURIComponent("conv ` + url.PathEscape(name) + `") && document.querySelector("#same [data-copy]").dataset.copy`))
+		line := p.get(chromedp.Poll[string](`document.querySelector("#q").value === decodeURIComponent("` + url.PathEscape(name) + `") && document.querySelector("#same [data-copy]").dataset.copy`))
 		out, err := exec.Command("bash", "-c", `seqctl() { printf '<%s>' "$@"; }; `+line).Output()
 		want := "<route><" + name + ">"
 		if name[0] == '-' {
@@ -88,4 +88,14 @@ func TestConsoleMarksAStoreThatCannotWrite(t *testing.T) {
 		};
 	}`)
 	p.sees("[data-store].silent", "cannot write")
+}
+
+func TestCopySaysWhatItHasDone(t *testing.T) {
+	p := open(t, "#overview", `Object.defineProperty(navigator, "clipboard", {writable: true})`)
+	p.sees("#verdict", "served")
+	p.click("#same button")
+	p.holds(`document.querySelector("#same button").textContent === "Selected" && getSelection().toString() === document.querySelector("#same button").dataset.copy`)
+	p.run(`navigator.clipboard = {writeText: async text => window.copied = text}`)
+	p.click("#same button")
+	p.holds(`document.querySelector("#same button").textContent === "Copied" && window.copied === document.querySelector("#same button").dataset.copy`)
 }

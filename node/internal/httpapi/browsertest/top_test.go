@@ -25,9 +25,10 @@ func (p page) keepAllocating(names ...string) {
 func TestTopViewShowsTheBusiestKeysAsText(t *testing.T) {
 	p := open(t, "#top")
 	const markup = `<img src=x onerror="window.ran=1">&amp;'/#%`
-	p.keepAllocating(markup, markup, markup, "a\x1b[2J\u202eb")
+	p.keepAllocating(markup, markup, markup, "a\x1b[2J\u202eb", "👩\u200d💻a\u200db")
 	p.sees(`[data-top="keys"] tbody tr:first-child`, markup)
 	p.sees(`[data-top="keys"]`, `a\u{1b}[2J\u{202e}b`)
+	p.sees(`[data-top="keys"]`, "👩\u200d💻"+`a\u{200d}b`)
 	p.sees(`[data-top="spaces"]`, "conv")
 	p.sees(`[data-top="users"]`, "anonymous")
 	p.sees("#same", "top")
@@ -45,7 +46,7 @@ func TestTopViewShowsTheBusiestKeysAsText(t *testing.T) {
 	// The script clicks, because each update replaces the link.
 	p.do(chromedp.Poll[chromedp.Void](`[...document.querySelectorAll("#busiest a")].some(a => a.textContent.startsWith("<img") && !a.click())`, chromedp.WithPollingTimeout(pageTimeout)))
 	p.sees("#facts", "served by")
-	if shown := p.get(chromedp.Value(chromedp.CSS("#q"))); shown != "conv "+markup {
+	if shown := p.get(chromedp.Value(chromedp.CSS("#q"))); shown != markup {
 		t.Errorf("the link leads to %q", shown)
 	}
 }

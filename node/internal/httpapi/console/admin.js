@@ -24,7 +24,12 @@ function question(q) {
 }
 
 // tell shows what came of it where the user is looking.
-function tell(text) { for (const el of [$("#done"), $("#say")]) if (!el.closest("section").hidden) put(el, text); }
+function tell(text) {
+  for (const el of [$("#done"), $("#say")].filter(el => !el.closest("section").hidden)) {
+    put(el, text);
+    el.scrollIntoView({ block: "nearest" });
+  }
+}
 
 async function carryOut(path, body, done) {
   try {

@@ -90,7 +90,7 @@ async function look() {
         const knewChat = hasChat();
         status.sets.sort((x, y) => compareNames(x.name, y.name));
         Object.assign(cluster, { status, at: Date.now(), stale: false, refusal: null });
-        if (view === "key" && hasChat() && !knewChat && location.hash.split("/").length < 3) route();      // it chooses the space
+        if (view === "key" && hasChat() && !knewChat) key.chooseSpaceAgain();
         if (view === "overview") { events.refresh(); plots.refresh(); }
         if (view === "top") top.refresh();
         if (view === "try") trial.refresh();
@@ -104,16 +104,32 @@ async function look() {
   }
 }
 
+/**
+ * Copies a command. Without TLS, a browser offers its clipboard only on loopback, so the command is then selected instead.
+ * @param {HTMLButtonElement} button
+ * @param {string} command
+ */
+async function copyCommand(button, command) {
+  try {
+    await navigator.clipboard.writeText(command);
+    put(button, "Copied");
+  } catch {
+    getSelection().selectAllChildren(button.previousElementSibling);
+    put(button, "Selected");
+  }
+  setTimeout(put, 1500, button, "Copy");
+}
+
 document.addEventListener("click", e => {
   const b = e.target.closest("button"), { copy, node, rebalance, abort } = b?.dataset ?? {};
-  if (copy) { navigator.clipboard?.writeText(copy); put(b, "Copied"); setTimeout(put, 1500, b, "Copy"); }
+  if (copy) copyCommand(b, copy);
   if (node) b.textContent.startsWith("Undrain") ? admin.undrain(node) : admin.drain(node);
   if (rebalance) admin.rebalance(rebalance);
   if (abort) admin.abort(abort);
 });
 $("#find").addEventListener("submit", e => {
   e.preventDefault();
-  const hash = "#key/" + key.parse($("#q").value).map(encodeURIComponent).join("/");
+  const hash = "#key/" + [$("#space").value.trim(), $("#q").value.toWellFormed()].map(encodeURIComponent).join("/");
   if (location.hash === hash) route(); else location.hash = hash;
 });
 // A browser may forbid storage. The theme then lasts until the next reload.

@@ -7,12 +7,14 @@ const freshFor = 3500;      // how long an answer counts as the key's present st
 /**
  * @typedef {object} Key
  * @property {string} space
+ * @property {boolean} guessed Whether the user has left the choice of the space to the page.
  * @property {string} name
  * @property {{n: bigint, seen?: number}[]} last The latest values. The first one has no time, because it may be of any age.
  * @property {bigint} [current]
  * @property {{from: string, to: string, cause?: string}[]} [gaps] They were read after current, so none below it is missing.
  * @property {number} [at] When current arrived.
  * @property {string} [failure] Why the latest attempt to read the key has failed.
+ * @property {string} [detail] The node's own words for that failure.
  * @property {{set: string, owner?: string, section: number, epoch: number}} [route]
  * @property {boolean} [asking]
  */
@@ -31,40 +33,32 @@ export function close() {
 }
 
 /**
- * Reads the search field: a key, or a space and a key. The key may be a JSON string, which can express any name.
- * @param {string} text
- * @returns {string[]} the key, after its space if the text has one
- */
-export function parse(text) {
-  const [, first, rest] = text.trim().match(/^([^\s"]+)\s+(.*)$/s) ?? [];
-  const known = spaces(), hasSpace = first && (known.includes(first) || !known.length);
-  return hasSpace ? [first, unquote(rest)] : [unquote(text.trim())];
-}
-
-/** @param {string} text */
-function unquote(text) {
-  try {
-    return text.startsWith('"') ? JSON.parse(text).toWellFormed() : text;
-  } catch {
-    return text;
-  }
-}
-
-/**
- * Quotes a name that the search field would otherwise alter.
+ * Quotes a name whose white space would otherwise be invisible.
  * @param {string} name
  */
 const quote = name => /^["\s]|\s$|[\r\n]/.test(name) ? JSON.stringify(name) : name;
 
-// open shows a key. The name is used as it is, because slashes and white space can be part of it.
+/** @param {string} name */
+const likelySpace = name => /^\d+$/.test(name) ? "uid" : hasChat() ? "chat" : "conv";
+
+/** Shows the key again if its space was guessed before the cluster's spaces were known. */
+export function chooseSpaceAgain() {
+  if (key?.guessed && key.space !== likelySpace(key.name)) show(key.name, "");
+}
+
+// open shows a key, and puts it in the fields. The name is used as it is, because slashes and white space can be part of it.
 export function open(name, space = "") {
-  close();
-  const of = space || (/^\d+$/.test(name) ? "uid" : hasChat() ? "chat" : "conv");
-  put($("#hint"), `Enter a uid, such as 42, or a space and a key, such as ${hasChat() ? "chat" : "conv"} si_1_2.`);
+  $("#space").value = space;
+  $("#q").value = name;
   $("#hint").classList.remove("wrong");
-  $("#q").value = name && `${of} ${quote(name)}`;
+  show(name, space);
+}
+
+function show(name, space) {
+  close();
   if (!name) return;
-  key = { space: of, name, last: [] };
+  const of = space || likelySpace(name);
+  key = { space: of, guessed: !space, name, last: [] };
   $("#record").innerHTML = `
     <div class="now"><div><p>Last number of <b>${esc(of)} ${esc(quote(name))}</b><span id="asof"></span></p><h1 class="big" id="big">…</h1></div><ol class="tape" id="tape" aria-label="Last numbers seen"></ol></div>
     <dl class="figures part" id="facts"></dl>
@@ -85,9 +79,10 @@ export async function refresh() {
     const follows = k.current !== undefined && current >= k.current;      // A new cluster or a recovery can lower it.
     if (!follows) k.last = current ? [{ n: current }] : [];
     else if (current > k.current) k.last = [...k.last, { n: current, seen: at }].slice(-8);
-    Object.assign(k, { current, gaps, at, failure: "" });
+    Object.assign(k, { current, gaps, at, failure: "", detail: "" });
   } catch (e) {
-    k.failure = e.kind ? e.message : "no answer";
+    k.failure = !e.kind ? "this node does not answer" : e.status >= 500 ? "no node serves it at present" : e.kind === "busy" ? "the cluster is busy" : e.message;
+    k.detail = e.kind ? e.message : "";
     if (e.kind === "invalid_argument" && k === key) {
       close();
       put($("#hint"), e.message);
@@ -98,10 +93,13 @@ export async function refresh() {
 }
 
 export function paint() {
+  fill($("#spaces"), [...new Set(spaces())].map(name => `<option value="${esc(name)}">`).join(""));
+  if (!$("#hint").classList.contains("wrong")) put($("#hint"), cluster.status ? `Without a space, a number is a uid, and a name is in ${likelySpace("")}.` : "");
   const k = key;
   if (!k) return;
   const set = cluster.status?.sets.find(s => s.name === k.route?.set), served = k.route?.owner && set?.served !== false;
   put($("#asof"), (isStale() && k.at ? ` as of ${clock(k.at)}` : "") + (k.failure ? ` (unavailable: ${k.failure})` : ""));
+  $("#asof").title = k.detail ?? "";
   const r = k.route;
   if (r) fill($("#facts"), Object.entries({ "served by": served ? r.owner : "no owner", Set: r.set, section: r.section, epoch: r.epoch })
     .map(([t, d]) => `<div><dt class="small">${t}</dt><dd>${esc(d)}</dd></div>`).join(""));

@@ -45,10 +45,10 @@ export function shellWord(text) {
  */
 export const operand = text => (text.startsWith("-") ? "-- " : "") + shellWord(text);
 
-// seqctl asks 127.0.0.1:7100 if nobody says otherwise.
+// seqctl asks 127.0.0.1:7100 if nobody says otherwise. Several addresses are given, because the status may be outdated by an outage.
 function withServer(line) {
-  const nodes = allocs().filter(n => n.state !== "silent"), plain = !nodes.length || nodes.some(n => n.addr === "127.0.0.1:7100");
-  return plain ? line : line.replace(/^seqctl /, () => `seqctl --server ${shellWord(nodes[0].addr)} `);
+  const nodes = allocs().filter(n => n.state !== "silent"), plain = !nodes.length || !cluster.stale && nodes.some(n => n.addr === "127.0.0.1:7100");
+  return plain ? line : line.replace(/^seqctl /, () => `seqctl --server ${shellWord(nodes.slice(0, 3).map(n => n.addr).join(","))} `);
 }
 export const cmd = line => {
   const full = esc(withServer(line));

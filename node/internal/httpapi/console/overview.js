@@ -1,5 +1,5 @@
 // Is it served? Problems first, then Sets with their stores and nodes.
-import { $, $$, calm, clock, cluster, cmd, esc, fill, num, put, sleep, sum } from "./lib.js";
+import { $, $$, allocs, calm, clock, cluster, cmd, esc, fill, num, put, sleep, sum } from "./lib.js";
 import { bar, perCell, size } from "./bar.js";
 import { briefList, compareNames, describeRanges, few } from "./brief.js";
 import { cannotOperate, takes } from "./admin.js";
@@ -73,13 +73,20 @@ function grouped(list) {
 function paintProblems(list) {
   fill($("#problems"), list.map(p => `
     <div class="problem ${p.bad ? "bad" : ""}"><div><h2>${esc(p.what)}</h2><p>${esc(p.why)}</p></div>
-    <p class="mend">${cmd(p.command)}${p.command === "seqctl rebalance" && !cannotOperate() ? `<button class="btn" data-rebalance="${esc(p.set)}">Rebalance</button>` : ""}</p></div>`).join(""));
+    <p class="mend">${cmd(p.command)}${p.command === "seqctl rebalance" && !cannotOperate() ? `<button class="btn" data-rebalance="${esc(p.set)}">Rebalance</button>` : ""}${p.offersConsoles ? otherConsoles() : ""}</p></div>`).join(""));
 }
+
+const otherConsoles = () => allocs().filter(n => n.http_addr && n.http_addr !== location.host && n.state !== "silent").slice(0, 3)
+  .map(n => `<a class="btn" href="//${esc(n.http_addr)}/#overview">Console of ${esc(n.id)}</a>`).join("");
 
 // paintRefusal says why there is no status yet.
 function paintRefusal() {
   const refusal = cluster.refusal;
-  if (!refusal) return;
+  if (!refusal) {
+    if (!cluster.stale) return;
+    put($("#verdict"), "No answer");
+    return paintProblems([{ bad: true, what: "This node is not responding", why: "The page keeps retrying.", command: "seqctl status" }]);
+  }
   const denied = refusal.kind === "unauthorized";
   put($("#verdict"), denied ? "Log in to see the cluster" : "This node does not serve yet");
   paintProblems(denied ? [] : [notReady(refusal)]);
@@ -137,7 +144,7 @@ const waits = s => sum(s.sets, set => set.unowned + sum(set.allocs.filter(n => n
 function problems(s) {
   if (!cluster.stale) return s.advice;
   const cause = cluster.refusal ? `This node answers: ${cluster.refusal.message}.` : "This node is not responding.";
-  return [{ bad: true, what: `Showing data from ${clock(cluster.at)}`, why: `${cause} The page keeps retrying; you can also open another node's console.`, command: "seqctl status" }, ...s.advice];
+  return [{ bad: true, what: `Showing data from ${clock(cluster.at)}`, why: `${cause} The page keeps retrying.`, command: "seqctl status", offersConsoles: true }, ...s.advice];
 }
 
 const outline = (s, many) => `<details class="set part" data-set="${esc(s.name)}" ${many ? "hidden" : "open"}>

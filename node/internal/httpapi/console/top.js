@@ -20,10 +20,10 @@ let report;
 const perSecond = rate => rate >= 10 ? num(Math.round(rate)) : String(Number(rate.toPrecision(2)));
 
 /**
- * Escapes the characters that are invisible, or that would reorder the text around them.
+ * Escapes the characters that are invisible, or that would reorder the text around them. An emoji keeps its joiners.
  * @param {string} key
  */
-const visible = key => key.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, c => `\\u{${c.codePointAt(0)?.toString(16)}}`);
+const visible = key => key.replace(/(\p{RGI_Emoji})|[\p{C}\p{Zl}\p{Zp}]/gv, (c, emoji) => emoji ?? `\\u{${c.codePointAt(0)?.toString(16)}}`);
 
 /** @param {Row} row */
 const keyLink = ({ space = "", key = "" }) => `<a href="#key/${esc(encodeURIComponent(space))}/${esc(encodeURIComponent(key))}"><bdi>${esc(visible(key))}</bdi></a>`;

@@ -22,6 +22,7 @@ let unstored = 0;               // how many messages have asked for a number, an
 const phones = ["Mira", "Jon"].map((name, i) => ({ name, el: $("#phone" + i), has: new Map(), drafts: [], shown: new Set(), asked: new Set() }));
 const lines = ["Dinner?", "Where?", "Luigi’s", "Eight?", "Fine", "Ana too?", "Sure", "Table’s booked", "Great", "Bring cash", "Will do", "Raining", "Taxi then", "On my way", "Me too"];
 let spoken = 0, last = 0n, owner = "", pair = [];
+let latestGap = null;           // the gap that a reply has declared since the latest fault began
 let lost = null;                // the machine that was ended from this page: { id, is, lease, until }
 
 const line = p => { const i = p && $("input", p.el), typed = i?.value.trim(); if (i) i.value = ""; return typed || lines[spoken++ % lines.length]; };
@@ -62,6 +63,7 @@ async function number(id) {
       const r = await api("v1/alloc?numbers=string", { space, key: conversation, request_id: id });
       retrying = false;
       noticeNewCluster();
+      latestGap = r.hole ?? latestGap;
       return { n: BigInt(r.first), hole: r.hole, clusterID };
     } catch (e) {
       if (["invalid_argument", "unauthorized", "exhausted"].includes(e.kind)) throw e;
@@ -156,7 +158,8 @@ export function drawService() {
   const set = cluster.status?.sets.find(s => s.allocs.some(n => n.id === owner));
   if (!set) return;
   const there = id => set.allocs.some(n => n.id === id && takes(n));
-  if (lost && Date.now() > lost.until && there(lost.id)) lost = null;
+  const answers = id => set.allocs.some(n => n.id === id && !["silent", "unknown"].includes(n.state));
+  if (lost && Date.now() > lost.until && answers(lost.id)) lost = null;
   if (!pair.includes(owner) || !pair.every(id => id === lost?.id || set.allocs.some(n => n.id === id))) {
     const others = set.allocs.filter(n => n.id !== owner);
     pair = [owner, (others.find(takes) ?? others[0])?.id].filter(Boolean).sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
@@ -216,10 +219,12 @@ const faults = {
     lost = { id: owner, is: "killed", until: Infinity };
     drawService();
     say(`The process on ${owner} is dead. ${exact() ? "The stores have every number." : "Its counters are still in shared memory."}`);
-    const back = Promise.all([api("v1/dev/kill", { node: owner }, 60e3), sleep(1800)]).finally(() => { lost = null; drawService(); });
+    const restarted = api("v1/dev/kill", { node: owner }, 60e3);
+    // The message is numbered and delivered even if the request for the fault fails.
+    const back = Promise.allSettled([restarted, sleep(1800)]).then(() => { lost = null; drawService(); });
     await sleep(100);
-    const [m, [{ ms }]] = await Promise.all([send(phones[1], line(phones[1]), false, back), back]);
-    say(m.hole ? `That took longer than its lease. ${declared(m)}` : `The new process resumed at ${num(m.n)}, ${took(ms)} later. Nothing is lost.`);
+    const m = await send(phones[1], line(phones[1]), false, back), { ms } = await restarted;
+    say(latestGap ? `That took longer than its lease. ${declared(latestGap)}` : `The new process resumed at ${num(m.n)}, ${took(ms)} later. Nothing is lost.`);
   },
 
   async plug() {
@@ -235,22 +240,24 @@ const faults = {
     const [m, gone] = await Promise.all([send(phones[0], line(phones[0]), false, moved), moved]);
     await refresh();
     const next = owner, how = next === id ? "is back, and " : exact() ? "" : `took over after ${took(gone)} and `;
-    say(`${next} ${how}continues at ${num(m.n)}. ${m.hole ? declared(m) : "No number is skipped."}`, () => owner === next && last === m.n);
+    const readBy = Date.now() + readingTime;
+    say(`${next} ${how}continues at ${num(m.n)}. ${latestGap ? declared(latestGap) : "No number is skipped."}`, () => Date.now() < readBy || owner === next && last === m.n);
   },
 };
+const readingTime = 5000;       // how long a conclusion stays, even if the chat goes on
 const took = ms => `${(ms / 1000).toFixed(1)} s`;
 const skipped = (m, to) => `${num(before(m) + 1n)} ${to} ${num(m.n - 1n)}`;
-const declared = m => `It declares the gap ${num(m.hole.from)} to ${num(m.hole.to)}. A gap can hold messages, so readers read through it.`;
+const declared = gap => `It declares the gap ${num(gap.from)} to ${num(gap.to)}. A gap can hold messages, so readers read through it.`;
 
 let busy = false;
 async function fault(name) {
-  busy = true;
+  [busy, latestGap] = [true, null];
   drawService();
   try {
     await faults[name]();
   } catch (e) {
     lost = null;
-    say(e.message);
+    say(e.kind ? e.message : "The cluster did not answer, so that fault may not have happened.");
   }
   busy = false;
   drawService();
@@ -264,8 +271,8 @@ for (const p of phones) {
   p.el.addEventListener("submit", async e => {
     e.preventDefault();
     try {
-      const m = await send(p, line(p));
-      if (m.n <= 2n) say(m.n === 1n ? "It got 1. The next one gets 2, wherever it comes from." : "Send from the other phone too, or lose a message on the way.");
+      const duringFault = busy, m = await send(p, line(p));
+      if (m.n <= 2n && !duringFault) say(m.n === 1n ? "It got 1. The next one gets 2, wherever it comes from." : "Send from the other phone too, or lose a message on the way.");
     } catch (err) {
       say(err.message);
     }
