@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"net"
 	"os"
 	"os/exec"
 	"regexp"
@@ -45,7 +44,7 @@ func TestOpenIMRecoversItsCountersAndGoesBack(t *testing.T) {
 	work, redis := t.TempDir(), "redis://"+servers.StartRedis(t).Addr
 	env := []string{
 		"PATH=" + testenv.Binaries(t, "seqctl") + ":" + os.Getenv("PATH"),
-		"MONGO_URI=mongodb://" + startMongoDB(t) + "/openim_v3",
+		"MONGO_URI=mongodb://" + servers.MongoDB(t) + "/openim_v3",
 		"REDIS_URL=" + redis + "/3",
 		"SEQ_SERVER=" + empty.Endpoints().RPC,
 	}
@@ -91,21 +90,4 @@ func openIMScript(t *testing.T, heading string) string {
 		t.Fatalf("no script under %q", heading)
 	}
 	return string(block[1])
-}
-
-func startMongoDB(t *testing.T) (addr string) {
-	addr = testenv.FreeAddr(t)
-	host, port, _ := net.SplitHostPort(addr)
-	cmd := exec.CommandContext(t.Context(), "mongod", "--dbpath", t.TempDir(), "--bind_ip", host, "--port", port,
-		"--nounixsocket", "--wiredTigerCacheSizeGB", "0.25")
-	must(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() })
-	testenv.EventuallySucceeds(t, time.Minute, func() error {
-		conn, err := net.Dial("tcp", addr)
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	})
-	return addr
 }

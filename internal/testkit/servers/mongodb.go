@@ -1,0 +1,30 @@
+package servers
+
+import (
+	"net"
+	"os/exec"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+)
+
+// MongoDB starts a server for the test, and returns its address.
+func MongoDB(t testing.TB) (addr string) {
+	t.Helper()
+	testenv.NeedPrograms(t, "mongod")
+	addr = testenv.FreeAddr(t)
+	host, port, _ := net.SplitHostPort(addr)
+	cmd := exec.CommandContext(t.Context(), "mongod", "--dbpath", t.TempDir(), "--bind_ip", host, "--port", port,
+		"--nounixsocket", "--wiredTigerCacheSizeGB", "0.25")
+	cmd.SysProcAttr = childAttr(0)
+	must(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() })
+	testenv.EventuallySucceeds(t, startTimeout, func() error {
+		conn, err := net.Dial("tcp", addr)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+	return addr
+}
