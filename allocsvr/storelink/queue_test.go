@@ -3,6 +3,7 @@ package storelink
 import (
 	"context"
 	"errors"
+	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -295,6 +296,32 @@ func TestBatchLatencyIsMovingAverageIncludingRetries(t *testing.T) {
 		}
 		if got := q.Stats().Took; got > time.Microsecond {
 			t.Errorf("batches that take no time take %v", got)
+		}
+	})
+}
+
+// The callers are all runnable at once, as when the network has woken them, and a commit takes no time. Without
+// an idle processor, the queue's goroutine then runs as soon as the first caller has woken it.
+func TestConcurrentCallsShareCommitsOnOneProcessor(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	const callers = 200
+	s := &store{}
+	inBubble(t, s, QueueConfig{}, func(q *Queue) {
+		synctest.Wait()
+		var calls sync.WaitGroup
+		for range callers {
+			calls.Go(func() {
+				committed := make(chan struct{})
+				if err := q.Submit(Urgent, &item{after: func() { close(committed) }}); err != nil {
+					t.Error(err)
+					return
+				}
+				<-committed
+			})
+		}
+		calls.Wait()
+		if commits := len(s.batches); commits > callers/10 {
+			t.Errorf("%d calls took %d commits", callers, commits)
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"time"
 
@@ -102,6 +103,9 @@ func (s *sender) next(depth int) (*batch, time.Duration) {
 	if !work || (releases && !idle) {
 		return nil, wait
 	}
+	// Go runs a goroutine that another has woken before those that the network has woken. Without an idle
+	// processor, one call would thus pass through its whole commit before the node read the next call.
+	runtime.Gosched()
 	s.formed++
 	b := &batch{begun: time.Now(), order: s.formed}
 	s.take(b, s.cfg.BatchOps, idle)
