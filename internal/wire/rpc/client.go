@@ -25,7 +25,11 @@ import (
 
 const connectTimeout = time.Second
 
-// link is a connection pool for one server address. All RPC services share it.
+// connsPerClient bounds the connections of one Kitex client, which uses them in turn. Kitex's default is
+// 1.5 for each processor. Each connection carries up to maxStreamsPerConn calls at once.
+const connsPerClient = 3
+
+// link holds the connections to one server address. Each RPC service has its own Kitex client and pool.
 type link struct {
 	addr    string
 	conns   conns
@@ -37,8 +41,8 @@ type link struct {
 	cancel context.CancelFunc
 	mu     sync.Mutex
 	closed bool
-	// Keep the Kitex clients referenced until Close. Garbage-collecting any of them would close the
-	// shared connection pool while it is still in use.
+	// Keep the Kitex clients referenced until Close. Garbage-collecting one would close its
+	// connection pool while that is still in use.
 	clients []kitex.Client
 	calls   sync.WaitGroup
 }
@@ -83,6 +87,7 @@ func (d Dialer) link(addr string, admin bool) (*link, error) {
 		kitex.WithTransportProtocol(kitextransport.GRPC),
 		kitex.WithProxy(fixedAddr{discovery.NewInstance("tcp", addr, discovery.DefaultWeight, nil)}),
 		kitex.WithDialer(&l.conns),
+		kitex.WithGRPCConnPoolSize(connsPerClient),
 		kitex.WithConnectTimeout(d.Relay.Limits().Extend(connectTimeout)),
 		kitex.WithErrorHandler(func(_ context.Context, err error) error { return err }),
 	}

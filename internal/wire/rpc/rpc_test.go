@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"runtime"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -250,4 +251,17 @@ func Listen(addr string, svc Services, o Options) (*Server, error) {
 func NotSent(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.NotSent
+}
+
+func TestALinkOpensFewConnectionsOnAMachineWithManyProcessors(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(64))
+	f := start(t, Options{})
+	c := dialSeq(t, f.addr)
+	for range 100 {
+		_, err := c.Current(timeout(t, time.Minute), &seqpb.CurrentRequest{})
+		testenv.Must(t, err)
+	}
+	if open := f.trans.grpcConns.Load(); open > connsPerClient {
+		t.Errorf("%d connections are open", open)
+	}
 }

@@ -209,6 +209,7 @@ func (s *Server) beginCall() bool {
 func (s *Server) middleware(lim *limits, guard *access.Guard, metrics Metrics) endpoint.Middleware {
 	return func(next endpoint.Endpoint) endpoint.Endpoint {
 		return func(ctx context.Context, req, resp any) error {
+			growStack(0)
 			if !s.beginCall() {
 				return encodeStatus(ErrStopping).Err()
 			}
