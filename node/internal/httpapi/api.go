@@ -1,10 +1,10 @@
 package httpapi
 
 import (
-	"bytes"
 	"context"
 	_ "embed"
 	"encoding/json"
+	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
@@ -218,27 +218,30 @@ func readBody(r *http.Request, most int64) ([]byte, error) {
 	return body, nil
 }
 
-// decodeJSON decodes exactly one JSON object. It rejects unknown fields, so that a misspelled
-// request_id is not silently ignored.
+// strictJSON rejects unknown fields, so that a misspelled request_id is not silently ignored. It also rejects
+// invalid UTF-8 and unpaired surrogates. Replacing those with U+FFFD would make different keys share a counter.
+var strictJSON = jsonv2.JoinOptions(
+	json.DefaultOptionsV1(), json.ReportErrorsWithLegacySemantics(false), jsonv2.RejectUnknownMembers(true), jsontext.AllowInvalidUTF8(false))
+
+var jsonKinds = map[jsontext.Kind]string{'t': "bool", 'f': "bool", '0': "number", '"': "string", '[': "array", '{': "object"}
+
+// decodeJSON decodes exactly one JSON object.
 func decodeJSON(body []byte, v any) error {
-	if !isUnicode(body) {
-		return badRequest("invalid JSON body: it is not valid UTF-8, or has an unpaired surrogate escape")
+	err := jsonv2.Unmarshal(body, v, strictJSON)
+	if err == nil {
+		return nil
 	}
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
-	if err := d.Decode(v); err != nil {
-		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			// The error lacks the field if its type has its own decoder, as json.Number does. An error of v2 has it.
-			located := jsonv2.Unmarshal(body, v, json.DefaultOptionsV1(), json.ReportErrorsWithLegacySemantics(false))
-			if at, ok := errors.AsType[*jsonv2.SemanticError](located); ok && at.JSONPointer != "" {
-				field, _, _ := strings.Cut(string(at.JSONPointer[1:]), "/")
-				return badRequest("invalid JSON body: %.80s cannot be a JSON %.40s: see /openapi.json", field, wrong.Value)
-			}
-		}
-		return badRequest("invalid JSON body: %.160v", err) // the error can quote the input
+	at, ok := errors.AsType[*jsonv2.SemanticError](err)
+	if !ok || at.JSONPointer == "" {
+		return badRequest("invalid JSON body: want one object in UTF-8: %.160v", err) // the error can quote the input
 	}
-	if d.More() {
-		return badRequest("the body has more than one JSON object")
+	if errors.Is(err, jsonv2.ErrUnknownName) {
+		return badRequest("invalid JSON body: unknown field %.80q", at.JSONPointer.LastToken())
 	}
-	return nil
+	kind := jsonKinds[at.JSONKind]
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // The field's type has its own decoder.
+		kind = wrong.Value
+	}
+	field, _, _ := strings.Cut(string(at.JSONPointer[1:]), "/")
+	return badRequest("invalid JSON body: %.80s cannot be a JSON %.40s: see /openapi.json", field, strings.TrimSpace(kind+" "+string(at.JSONValue)))
 }
