@@ -39,7 +39,7 @@ func (o *oldSet) install(c *Config) {
 
 func (o *oldSet) wantRefusal(t *testing.T, n *node, within time.Duration) {
 	t.Helper()
-	want := fmt.Sprintf("the Set is at cluster version %d, and this release needs %d: stop the whole cluster, and upgrade all nodes",
+	want := fmt.Sprintf("set s1 is at cluster version %d, and this release needs %d: stop the whole cluster, and upgrade all nodes",
 		state.MinVersion-1, state.MinVersion)
 	select {
 	case err := <-n.Failed():

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/google/uuid"
+	"github.com/google/uuid" // an independent implementation of version 5, which the standard library lacks
 
 	"github.com/seqsvr/seqsvr/client"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"uuid"
 
-	"github.com/google/uuid"
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/access"
@@ -20,7 +20,7 @@ import (
 // It starts without key ranges, unless it replaces a lost Set.
 func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.Command, error) {
 	cfg := &n.cfg
-	g := state.Genesis{Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, Set: cfg.Set, BootstrapID: uuid.NewString(), Key: uuid.NewString(), Sections: cfg.Sections, Spaces: cfg.Spaces}
+	g := state.Genesis{Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, Set: cfg.Set, BootstrapID: uuid.New().String(), Key: uuid.New().String(), Sections: cfg.Sections, Spaces: cfg.Spaces}
 	g.Lease = cfg.LeaseTTL
 	if cfg.Bugs.ReuseBootstrapID {
 		g.BootstrapID, g.Key = cfg.Set, cfg.Set
@@ -37,7 +37,7 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 	}
 	if len(cfg.Directory) == 0 {
 		if g.ClusterID == "" {
-			g.ClusterID = uuid.NewString()
+			g.ClusterID = uuid.New().String()
 		}
 		todo = createSpaces(g)
 		if cfg.InitialAdmin != "" {

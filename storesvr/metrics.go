@@ -10,7 +10,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
-	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -131,11 +130,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 			gauge(descBackupAge, time.Since(made).Seconds())
 		}
 	}
-	if f, ok := n.st.Keys.(durable.FileBackend); ok {
-		gauge(descDirty, float64(f.Dirty()))
-		count, took := f.Flushes()
-		ch <- prometheus.MustNewConstSummary(descFlush, count, took.Seconds(), nil)
-	}
+	gauge(descDirty, float64(n.st.Keys.Dirty()))
+	flushes, took := n.st.Keys.Flushes()
+	ch <- prometheus.MustNewConstSummary(descFlush, flushes, took.Seconds(), nil)
 	did := n.leader.Counts()
 	counter(descBatches, did.Batches.Load())
 	counter(descOps, did.Ops.Load())

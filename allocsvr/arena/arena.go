@@ -257,7 +257,7 @@ func (a *Arena) Reset(id Identity, sections uint32, spaces []terms.Space) error 
 	if err != nil {
 		return fmt.Errorf("reading back a new header: %w", err)
 	}
-	a.install(newMemory(h, a.region, a.guard, a.owner, a.opts.MaxBytes))
+	a.install(newMapping(h, a.region, a.guard, a.owner, a.opts.MaxBytes))
 	a.log.Info("arena starts empty", zap.String("path", a.region.Name()),
 		zap.Uint64("session", uint64(id.Session)), zap.Uint32("incarnation", uint32(id.Incarnation)))
 	return nil

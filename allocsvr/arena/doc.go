@@ -1,5 +1,5 @@
 // Package arena stores each key's last issued number (cur) and reserved upper bound (max) in shared
-// mapping, so that both survive a process crash.
+// memory, so that both survive a process crash.
 //
 // Guarantees:
 //

@@ -50,7 +50,7 @@ func (e *UntrustedError) Error() string {
 }
 
 // CorruptCellError is the panic value for a counter that fails its checksum. The cause is faulty
-// mapping or a use after free. The process should exit; the next one will reject the arena.
+// memory or a use after free. The process should exit; the next one will reject the arena.
 type CorruptCellError struct{ Word, Salt uint64 }
 
 func (e *CorruptCellError) Error() string {

@@ -41,18 +41,26 @@ type space struct {
 // generationCounter issues the values of section.generation for all arenas of this process.
 var generationCounter atomic.Uint64
 
-func newMemory(h header, r region.Region, guard *Guard, owner *cellOwner, bytesMax int64) *mapping {
+// newMapping indexes an arena file whose header is h. The file has these parts, in this order:
+//
+//	header | section table | intents | extents
+//
+// The first three are its front. The section table has sectionWords words for each section, and the
+// extents hold the keys. Sizes are in bytes, and a word has 8.
+func newMapping(h header, r region.Region, guard *Guard, owner *cellOwner, bytesMax int64) *mapping {
 	m := &mapping{header: h, owner: owner, guard: guard}
 	front := r.Words(0, h.frontBytes())
 	m.progress, m.incarnation = front[wordBatchSent:wordBody], &front[wordIncarnation]
-	table := front[h.bytes/8:]
-	m.intents = table[tableBytesFor(h.sections)/8:]
+	headerWords, tableWords := h.bytes/8, tableBytesFor(h.sections)/8
+	table := front[headerWords:]
+	m.intents = table[tableWords:]
 	m.pool = &slotPool{
 		region: r, guard: guard, bytesMax: bytesMax, dir: directoryOf(r), front: h.frontBytes(), counter: &front[wordExtents],
 		bySpace: map[terms.SpaceID]int{},
 	}
 	for i := range h.extents {
-		m.pool.extents = append(m.pool.extents, extentOf(r.Words(h.frontBytes()+int64(i)*extentBytes, extentBytes)))
+		offset := h.frontBytes() + int64(i)*extentBytes
+		m.pool.extents = append(m.pool.extents, extentOf(r.Words(offset, extentBytes)))
 	}
 	m.pool.measure()
 	m.sections = make([]*section, h.sections)

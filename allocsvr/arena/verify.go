@@ -26,7 +26,7 @@ func verify(r region.Region, o Options, guard *Guard, owner *cellOwner) (*mappin
 	if err := checkShape(h.sections, h.spaces); err != nil {
 		return nil, v.bad(ReasonHeader, fixedBytes, h.bytes-fixedBytes, "%v", err)
 	}
-	v.m = newMemory(h, r, guard, owner, o.MaxBytes)
+	v.m = newMapping(h, r, guard, owner, o.MaxBytes)
 	if err := v.sections(); err != nil {
 		return nil, err
 	}

@@ -9,6 +9,14 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 
+// This file has the handlers of INCR and its relatives. A handler never blocks, and has two ways to run:
+//
+//   - client.batch collects the pipelined increments of a connection, which then run as one request.
+//   - client.later runs one command alone, on a goroutine that may block. The batch must be flushed first,
+//     to keep the replies in order. If it has to wait, the handler returns redo, and is called again after it.
+//
+// A scope says whether a handler's key is a Redis key, as in INCRBY, or a field of a hash, as in HINCRBY.
+
 const notInteger = "ERR value is not an integer or out of range"
 
 // increment parses the amount of an INCRBY, or returns an error reply.
@@ -36,10 +44,11 @@ func incrBy(c *client, in scope, a [][]byte) commandStatus {
 	case !c.flushBatch():
 		return redo
 	}
+	// An increment of 0 takes no number, so it cannot join a batch of allocations.
 	return c.incrementUnbatched(in, a[0], 0, func(v int64) { c.t.w.int(v) })
 }
 
-// Returns an error message if a DECRBY would lower the counter, and "" otherwise.
+// decrements returns an error message if a DECRBY would lower the counter, and "" otherwise.
 func decrements(a [][]byte) string {
 	if _, ok := rediskey.Decimal(bytes.TrimPrefix(a[1], []byte("-"))); ok && (a[1][0] == '-' || a[1][0] == '0') {
 		return ""

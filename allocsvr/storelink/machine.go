@@ -155,9 +155,9 @@ type machine struct {
 	noTurnUntil, noRedirectUntil time.Duration
 	// gotRefusal is true if a store has answered in this round of attempts.
 	gotRefusal bool
-	// lowVersion is the cluster version of the last declined handshake, and declines counts those in a row.
-	lowVersion uint32
-	declines   int
+	// tooOld says why the last handshake was declined, and declines counts those in a row.
+	tooOld   error
+	declines int
 
 	bugs       lease.Bugs
 	ttl, every time.Duration
@@ -416,8 +416,8 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome, version uint32) [
 		}
 		out = append(out, m.lose(reason)...)
 	}
-	if version < state.MinVersion {
-		return append(out, m.decline(now, w, max(1, version))...)
+	if err := state.CheckMinVersion(w.Set, version); err != nil {
+		return append(out, m.decline(now, w, err)...)
 	}
 	m.id = Identity{ClusterID: w.ClusterId, BootstrapID: w.Founding, Session: terms.SessionID(w.Session), Incarnation: terms.Incarnation(w.Incarnation), Pass: string(w.Pass)}
 	m.phase = attached
@@ -448,9 +448,9 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome, version uint32) [
 
 // decline answers the handshake of a Set below state.MinVersion. It sends no heartbeat, so the node gets no
 // lease, and it does not touch the arena, which the node's earlier binary can still resume.
-func (m *machine) decline(now time.Duration, w *seqpb.Welcome, version uint32) []action {
+func (m *machine) decline(now time.Duration, w *seqpb.Welcome, tooOld error) []action {
 	m.phase, m.until = declining, now+declinePause
-	m.lowVersion = version
+	m.tooOld = tooOld
 	m.declines++
 	if w.Resumed {
 		// Each handshake postpones the failover of the session's sections, so do not wait for another.
@@ -471,8 +471,7 @@ func (m *machine) endDecline(now time.Duration) (out []action) {
 }
 
 func (m *machine) refuseVersion() action {
-	return refused{err: &RefusedError{Code: seqpb.RefusalCode_REFUSAL_WRONG_VERSION, Message: fmt.Sprintf(
-		"the Set is at cluster version %d, and this release needs %d: stop the whole cluster, and upgrade all nodes", m.lowVersion, state.MinVersion)}}
+	return refused{err: &RefusedError{Code: seqpb.RefusalCode_REFUSAL_WRONG_VERSION, Message: m.tooOld.Error()}}
 }
 
 // heartbeat returns the action that sends the next heartbeat. The caller must read the clock before

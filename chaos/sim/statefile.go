@@ -52,27 +52,10 @@ func (c *Cluster) openStorage(h *storeHost, cfg storesvr.Config) (durable.Storag
 		return storage, err
 	}
 	if !h.standalone {
-		storage.Keys = c.watchKeys(storage.Keys, h.set.name)
+		storage.Keys = watchedKeys{storage.Keys, h.set.name, c}
 	}
 	return storage, nil
 }
-
-// watchKeys shows a backend's commits to the checkers. The result has the optional methods if and
-// only if the backend has them.
-func (c *Cluster) watchKeys(keys durable.Backend, set string) durable.Backend {
-	watched := watchedKeys{keys, set, c}
-	if file, ok := keys.(durable.FileBackend); ok {
-		return watchedFile{watched, file}
-	}
-	return watched
-}
-
-type watchedFile struct {
-	watchedKeys
-	durable.FileBackend
-}
-
-var _ durable.FileBackend = watchedFile{}
 
 // padStateFiles creates idle keys, so that the records take one page of state.db or a tree of pages,
 // depending on the seed. bbolt stores a smaller bucket inline, where read-ahead does not search for

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -57,7 +57,7 @@ func (m *model) allocate() {
 }
 
 func (m *model) allocateFrom(k *modelKey, count int64) {
-	q := &modelRequest{key: k, id: uuid.NewSHA1(uuid.Nil, []byte(m.unique("request"))), sent: time.Now()}
+	q := &modelRequest{key: k, id: uuid.New(), sent: time.Now()}
 	var err error
 	q.result, err = m.sdk.AllocN(m.ctx, k.key(), count, client.WithRequestID(q.id))
 	m.must(err)

@@ -42,7 +42,7 @@ func NewIDSource() *IDSource {
 	s := &IDSource{}
 	_, _ = rand.Read(s.prefix[:])
 	copy(s.prefix[:], generatedPrefix)
-	s.prefix[6] &= 0x0f // servers of 0.4.0 recognize a generated ID by this and the first byte
+	s.prefix[6] &= 0x0f // UUID version 0 marks the IDs as Counted
 	return s
 }
 
@@ -58,7 +58,8 @@ func Generated(id *[16]byte) bool { return string(id[:len(generatedPrefix)]) == 
 
 // Counted reports whether a request ID is a generated one that counts up: its client uses the IDs
 // that differ from it only in the last two bytes in ascending order. The stores can then recognize
-// one that they have evicted. IDSource marks such IDs with UUID version 0, and the SDKs of 0.6.0 with 0 or 8.
+// one that they have evicted. IDSource marks such IDs with UUID version 0. Version 8 counts too, because
+// stored Raft logs have such IDs, and must replay with the same result.
 func Counted(id *[16]byte) bool {
 	version := id[6] >> 4
 	return Generated(id) && (version == 0 || version == 8)

@@ -4,13 +4,13 @@ package idkinds
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/ids"
@@ -92,7 +92,7 @@ var kinds = []Kind{
 	{Name: "segment", Start: startSegment, parse: parseSegment},
 	{Name: "timeslot", Start: startTimeSlot, parse: parseTimeSlot},
 	{Name: "session", Start: startSession, parse: parseSession},
-	{Name: "uuid4", Local: true, Start: startUUID(uuid.NewRandom), parse: func(text string) (*seqpb.Id, error) { return parseUUID(text, 4) }},
+	{Name: "uuid4", Local: true, Start: startUUID(uuid.NewV4), parse: func(text string) (*seqpb.Id, error) { return parseUUID(text, 4) }},
 	{Name: "uuid7", Local: true, Start: startUUID(uuid.NewV7), parse: func(text string) (*seqpb.Id, error) { return parseUUID(text, 7) }},
 }
 
@@ -198,28 +198,28 @@ func parseSession(text string) (*seqpb.Id, error) {
 	}, err
 }
 
-func startUUID(next func() (uuid.UUID, error)) func(context.Context, ids.Counter, string) (*Generator, error) {
+func startUUID(next func() uuid.UUID) func(context.Context, ids.Counter, string) (*Generator, error) {
 	return func(context.Context, ids.Counter, string) (*Generator, error) {
 		return &Generator{func(context.Context, Message) (string, error) {
-			id, err := next()
-			return id.String(), err
+			return next().String(), nil
 		}, func() {}}, nil
 	}
 }
 
-func parseUUID(text string, version uuid.Version) (*seqpb.Id, error) {
+// parseUUID reads the version from the high half of byte 6. Version 7 begins with 48 bits of Unix milliseconds.
+func parseUUID(text string, version byte) (*seqpb.Id, error) {
 	id, err := uuid.Parse(text)
-	if err != nil || id.Version() != version || len(text) != 36 {
+	if err != nil || id[6]>>4 != version || len(text) != 36 {
 		return nil, fmt.Errorf("%.50q is an %w UUID of version %d: want one like %s", text, ids.ErrInvalid, version, exampleUUID[version])
 	}
 	if version == 7 {
-		seconds, nanoseconds := id.Time().UnixTime()
-		return &seqpb.Id{Time: timeText(time.Unix(seconds, nanoseconds))}, nil
+		milliseconds := int64(binary.BigEndian.Uint64(id[:]) >> 16)
+		return &seqpb.Id{Time: timeText(time.UnixMilli(milliseconds))}, nil
 	}
 	return &seqpb.Id{}, nil
 }
 
-var exampleUUID = map[uuid.Version]string{
+var exampleUUID = map[byte]string{
 	4: "6f1c1a52-3b0e-4a3c-9d55-0a9b6f2b7c11",
 	7: "019ad1c2-3b0e-7a3c-9d55-0a9b6f2b7c11",
 }

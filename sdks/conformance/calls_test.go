@@ -9,8 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/seqsvr/seqsvr/client"
 )
@@ -219,7 +218,7 @@ func testPaddedUid(s session) {
 
 func testRefusals(s session) {
 	s.refused(s.call("alloc", fields{"key": "a", "request_id": strings.Repeat("x", 256)}), "invalid_argument", "")
-	s.refused(s.call("alloc", fields{"key": "a", "request_id": uuid.Nil}), "invalid_argument", "")
+	s.refused(s.call("alloc", fields{"key": "a", "request_id": uuid.Nil()}), "invalid_argument", "")
 	s.refused(s.call("alloc", fields{"key": "a", "count": 1_000_001}), "invalid_argument", "1000000")
 	s.refused(s.call("diff", fields{"key": "a", "last": "-1"}), "invalid_argument", "")
 	s.refused(s.call("diff", fields{"key": "a", "last": "0x10"}), "invalid_argument", "")

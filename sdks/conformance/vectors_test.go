@@ -4,8 +4,7 @@ import (
 	_ "embed"
 	"encoding/json"
 	"testing"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"

@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -11,8 +12,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/google/uuid"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -54,7 +53,7 @@ func TestWatchOfAGateway(t *testing.T) {
 		r := startRelay(t, c.nodes[int(started.Add(1))%len(c.nodes)])
 		// On a busy machine, a late heartbeat would reopen a stream, which is not the cost of a join.
 		s := d.open(t, c.options().with(fields{"urls": []string{"https://" + r.addr}, "discovery": false, "attempt_timeout_ms": 10_000}))
-		newRoom := func(i int) string { return uuid.NewSHA1(uuid.Nil, []byte(s.key(fmt.Sprint(i)))).String() }
+		newRoom := func(i int) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(s.key(fmt.Sprint(i)))))[:36] }
 		var keys []string
 		want := map[string]int64{}
 		for i := range rooms {

@@ -57,12 +57,16 @@ func (p requestsPlace) write(tx *bbolt.Tx, l *requestlog.Log) error {
 	if err != nil {
 		return err
 	}
+	// A log grows at its end and is evicted from its beginning, so a full chunk never changes. The file has
+	// the full chunks from stored.First to unfinished-1, and perhaps a part of the chunk numbered unfinished.
 	unfinished := stored.First + entries/requestlog.ChunkEntries
+	// Delete the stored chunks that have been evicted since.
 	for n := stored.First; n < l.First && n <= unfinished; n++ {
 		if err := bucket.Delete(p.chunkKey(n)); err != nil {
 			return err
 		}
 	}
+	// Write the chunks that the file lacks, or has only in part.
 	for n := max(unfinished, l.First); n < l.First+uint64(len(l.Chunks)); n++ {
 		key, c := p.chunkKey(n), &l.Chunks[n-l.First]
 		if err := bucket.Put(key, format.Seal(key, c.Append(make([]byte, 0, len(c.Entries)*requestlog.EntryBytes+32)))); err != nil {

@@ -4,8 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -77,5 +76,5 @@ func (st *stream) versionNews() *seqpb.SessionDown {
 // completeFormat1 returns commands that add the settings that storage format 1 lacked. The lease
 // duration must come last, because its presence marks the upgrade as complete.
 func (l *Leader) completeFormat1() []state.Command {
-	return []state.Command{state.SetKey{Key: uuid.NewString()}, state.SetLease{TTL: l.cfg.LeaseTTL}}
+	return []state.Command{state.SetKey{Key: uuid.New().String()}, state.SetLease{TTL: l.cfg.LeaseTTL}}
 }

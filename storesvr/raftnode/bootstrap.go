@@ -100,7 +100,7 @@ func (h *host) runPeerExchange() {
 		if !h.pause(generationInterval) {
 			return
 		}
-		if err := h.mark(); err != nil {
+		if err := h.newGeneration(); err != nil {
 			h.log.Warn("could not update the data directory's generation token", zap.Error(err))
 		}
 		clear(met)

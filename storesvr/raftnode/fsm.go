@@ -181,9 +181,7 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 		}
 	}
 	f.appendedAt = l.AppendedAt
-	if store, ok := f.keys.(durable.FileBackend); ok {
-		store.ReadAhead(keysOf(c))
-	}
+	f.keys.ReadAhead(keysOf(c))
 	if rep, err = f.change(l.Index, c); err != nil {
 		return rep, false, err
 	}
@@ -456,11 +454,7 @@ func (f *fsm) flush(ctx context.Context) error {
 	if f.err != nil {
 		return f.err
 	}
-	store, ok := f.keys.(durable.FileBackend)
-	if !ok {
-		return f.keys.Flush(ctx, f.st.Applied, &f.st.Meta)
-	}
-	return store.Checkpoint(ctx, f.st.Applied, &f.st.Meta)
+	return f.keys.Checkpoint(ctx, f.st.Applied, &f.st.Meta)
 }
 
 // scan reads a page of records and the Set's metadata, both as of the same log entry. New entries

@@ -19,10 +19,10 @@ import (
 // host implements this node's side of the handshake that starts every connection between stores.
 //
 // The handshake detects a node that was started from an old copy of its data directory. Peers
-// remember the newest version (generation token) of that directory, and report it before any Raft
+// remember that directory's newest generation token (a disk.Mark), and report it before any Raft
 // traffic. A node whose directory is older does not vote until it has caught up.
 //
-// Detection requires a running peer that has seen a newer version. If all stores were rolled back,
+// Detection requires a running peer that has seen a newer token. If all stores were rolled back,
 // the Set instead stops serving when an AllocSvr reports writes that the stores lack.
 type host struct {
 	*Group
@@ -99,6 +99,8 @@ func (h *host) Meet(in raftnet.Preamble) error {
 			h.verified.Store(true)
 		}
 	}
+	// Each side sends its own recent generation tokens (Marks), and the other side's token that it saw last
+	// (Seen). A side that does not remember that token has been rolled back.
 	if err == nil && !own.Marks.Remember(in.Seen) {
 		err = h.demoteStaleReplica(in.Node, in.Seen)
 	}
@@ -183,8 +185,8 @@ func (h *host) leave() {
 	h.left = true
 }
 
-// mark gives the data directory a new version, so that peers can recognize older copies of it.
-func (h *host) mark() error {
+// newGeneration gives the data directory a new generation token, so that peers can recognize older copies of it.
+func (h *host) newGeneration() error {
 	return h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Marks = id.Marks.Next() })
 }
 
@@ -198,8 +200,8 @@ func (h *host) handshake(s raft.Server) (raftnet.Preamble, error) {
 }
 
 // handshakeAll performs a handshake with every reachable member, and retries each failure once. The
-// first attempt fails if the member finds this node's data outdated. This node then updates its
-// data version, so that the retry can succeed.
+// first attempt fails if the member finds this node's data outdated. This node then takes a new
+// generation token, so that the retry can succeed.
 func (h *host) handshakeAll(members []raft.Server) {
 	var wg sync.WaitGroup
 	for _, s := range h.others(members) {
@@ -212,7 +214,7 @@ func (h *host) handshakeAll(members []raft.Server) {
 	wg.Wait()
 }
 
-// follow tells all members the version of this node's data directory, so that they can detect a
+// follow tells all members the generation token of this node's data directory, so that they can detect a
 // later rollback. It runs before the node accepts data from a new leader. It tolerates unreachable
 // members, except for the leader.
 func (h *host) follow(leader raft.Server) error {

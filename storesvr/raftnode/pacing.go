@@ -8,7 +8,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
-	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 )
 
 const (
@@ -52,11 +51,7 @@ func (g *Group) overloaded() bool {
 // estimateKeys returns about how many keys and request IDs the state has. A snapshot counts them. The
 // size of the file covers a process that has not taken one, and a state that has grown since.
 func (f *fsm) estimateKeys() uint64 {
-	keys := f.snapshotKeys.Load()
-	if store, ok := f.keys.(durable.FileBackend); ok {
-		return max(keys, uint64(max(0, store.LiveBytes()))/fileBytesPerName)
-	}
-	return keys
+	return max(f.snapshotKeys.Load(), uint64(max(0, f.keys.LiveBytes()))/fileBytesPerName)
 }
 
 // spaceSnapshots sets Raft's snapshot threshold for a state of the given size.

@@ -48,7 +48,7 @@ func (g *Group) start(tr raft.Transport) error {
 	if err := g.catchUp(); err != nil {
 		return err
 	}
-	if err := g.host.mark(); err != nil {
+	if err := g.host.newGeneration(); err != nil {
 		return err
 	}
 	g.introducer, _ = tr.(raftnet.Introducer)

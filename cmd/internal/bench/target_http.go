@@ -9,8 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-
-	"github.com/google/uuid"
+	"uuid"
 )
 
 const (

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"iter"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -141,6 +142,12 @@ func (m *MemoryKeys) Each(f func(terms.Key, state.Record) bool) {
 
 func (m *MemoryKeys) Commit(uint64, *state.Meta)                       {}
 func (m *MemoryKeys) Flush(context.Context, uint64, *state.Meta) error { return nil }
+
+func (m *MemoryKeys) Checkpoint(context.Context, uint64, *state.Meta) error { return nil }
+func (m *MemoryKeys) ReadAhead(iter.Seq[terms.Key])                         {}
+func (m *MemoryKeys) LiveBytes() int                                        { return 0 }
+func (m *MemoryKeys) Dirty() int                                            { return 0 }
+func (m *MemoryKeys) Flushes() (uint64, time.Duration)                      { return 0, 0 }
 
 func (m *MemoryKeys) Snapshot(index uint64, meta *state.Meta) (SnapshotView, error) {
 	m.mu.RLock()

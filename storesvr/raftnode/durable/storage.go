@@ -62,12 +62,9 @@ type Backend interface {
 	Cut(f disk.Filter, after terms.Key, limit int) Cut
 	// Flush persists the state up to index, so that a restart need not replay those entries.
 	Flush(ctx context.Context, index uint64, meta *state.Meta) error
-}
 
-// FileBackend has the methods that only a Backend on a disk has; see disk.Store. A store finds them by
-// type assertion, so a wrapper that lacks one would silently disable them all. Add any further
-// optional method here, because the simulator's wrapper forwards this interface.
-type FileBackend interface {
+	// The remaining methods concern the file; see disk.Store. A Backend without one has nothing to read
+	// ahead, and reports zeros.
 	ReadAhead(iter.Seq[terms.Key])
 	LiveBytes() int
 	Checkpoint(ctx context.Context, index uint64, meta *state.Meta) error
@@ -132,8 +129,6 @@ func OpenDisk(dir string, want disk.Identity, log *zap.Logger, o disk.Options) (
 }
 
 type diskBackend struct{ *disk.Store }
-
-var _ FileBackend = diskBackend{}
 
 func (b diskBackend) Snapshot(index uint64, meta *state.Meta) (SnapshotView, error) {
 	return b.Store.Snapshot(index, meta)

@@ -101,12 +101,15 @@ func (x *index) prefetch(requests []Request) {
 	}
 }
 
+// head returns a request's bucket, which the low bits of its hash select. The two highest groups of four
+// bits select the request's two bits in the bucket's Bloom filter, which are returned as mask.
 func (x *index) head(r Request) (head *uint64, mask uint64) {
 	hash := maphash.Comparable(x.seed, [3]uint64{uint64(r.Position), r.ID[0], r.ID[1]})
 	mask = 1<<(hash>>56%filterBits) | 1<<(hash>>60%filterBits)
 	return &x.heads[hash&uint64(len(x.heads)-1)], mask
 }
 
+// link returns the place of an entry in the ring, whose size is a power of two.
 func (x *index) link(number uint64) *uint32 { return &x.links[number&uint64(len(x.links)-1)] }
 
 // add indexes the request of the next log entry. start is the index of the oldest one.
@@ -114,9 +117,12 @@ func (x *index) add(r Request, start uint64) {
 	number := x.end
 	x.end++
 	head, filter := x.head(r)
-	back := uint64(0)
-	if newest := *head >> filterBits; newest > start {
-		back, filter = number+1-newest, filter|*head&(1<<filterBits-1)
+	back := uint64(0) // A distance of 0 ends the chain.
+	afterNewest, oldFilter := *head>>filterBits, *head&(1<<filterBits-1)
+	// If the bucket's newest entry has expired, so has its whole chain, and the filter starts afresh.
+	if afterNewest > start {
+		back, filter = number+1-afterNewest, filter|oldFilter
 	}
-	*x.link(number), *head = uint32(back), (number+1)<<filterBits|filter
+	*x.link(number) = uint32(back)
+	*head = (number+1)<<filterBits | filter
 }

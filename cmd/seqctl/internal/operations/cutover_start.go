@@ -6,8 +6,8 @@ import (
 	"encoding/pem"
 	"fmt"
 	"strings"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -102,7 +102,7 @@ func (s *cutoverStart) run(a *app.App, c *cobra.Command) error {
 	defer cl.Close()
 	switch {
 	case running == nil:
-		at.ID = uuid.NewString()
+		at.ID = uuid.New().String()
 		if at.Names, err = s.nameSpace(a, c, cl.Routes()); err != nil {
 			return err
 		}
