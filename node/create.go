@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/config"
+	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 )
@@ -22,9 +24,9 @@ import (
 // ErrNoData is wrapped by the error of a single node that is started without data, and without [Create].
 var ErrNoData = errors.New("this node has no data")
 
-// Create declares a cluster new, as seqsvr create does: the next start may bootstrap it, with all counters
-// at 1. Call it once for each initial node, from a setup step that never runs by itself. A program that
-// calls it before every [Start] repeats its numbers when it loses its data.
+// Create declares a cluster new, as seqsvr create does: a start within a day may bootstrap it, with all
+// counters at 1. Call it once for each initial node, from a setup step that never runs by itself. A program
+// that calls it before every [Start] repeats its numbers when it loses its data.
 //
 // Create fails, and changes nothing, if the data directory has data or is in use, or if backups or another
 // node's data show that the cluster has existed before.
@@ -70,7 +72,7 @@ func CreateStoreSvr(ctx context.Context, c *config.StoreSvr) (whyNeedless string
 var errNotLoaded = errors.New("the settings name no data directory: get them from config.Load")
 
 // checkStart returns the value of storesvr.Config.MayHaveLostData. It refuses a single node that has neither
-// data nor a permit, before that creates any file: its volume may only be missing. A node with peers
+// data nor a valid permit, before that creates any file: its volume may only be missing. A node with peers
 // starts, because they may have the Set's data.
 func checkStart(c *config.StoreSvr, binary string, log *zap.Logger) (mayHaveLostData bool, err error) {
 	if c.Data == "" {
@@ -79,23 +81,52 @@ func checkStart(c *config.StoreSvr, binary string, log *zap.Logger) (mayHaveLost
 	if !c.Bootstrap || c.FoundClosed || len(c.Directory) > 0 {
 		return true, nil
 	}
-	if permitted, err := disk.MayBootstrap(c.Data); permitted || err != nil {
-		return false, err
+	permitted, err := checkPermit(c)
+	if permitted {
+		return false, nil
 	}
 	if used, err := disk.HasData(c.Data); used {
 		return true, err
 	}
+	switch {
+	case errors.Is(err, storesvr.ErrHasExisted), errors.Is(err, disk.ErrPermitExpired):
+		log.Warn("the permit of "+binary+" create is ignored", zap.Error(err))
+	case err != nil: // The next start may find out, whereas a Set that has started closed needs an operator.
+		return true, fmt.Errorf("a new cluster cannot start: %w", err)
+	}
 	if len(c.PeerList) > 1 {
-		log.Warn("this node has no data, and "+binary+" create was not run: it copies the data of its peers or, if they have none either, the Set starts closed; "+
-			status.NewClusterRemedy, zap.String("data", c.Data))
+		log.Warn("this node has no data, and "+binary+" create was not run within a day: it copies the data of its peers or, if they have none either, "+
+			"the Set starts closed; "+status.NewClusterRemedy, zap.String("data", c.Data))
 		return true, nil
 	}
-	rejoin, restore := "set join to them", "use seqsvr recover, or start with found_closed and run seqctl restore"
+	rejoin, restore := "set join to them", "run seqsvr recover --backup"
 	if binary == "storesvr" {
 		rejoin, restore = "turn bootstrap off", "start with found_closed and run seqctl restore"
 	}
+	create := "only for a new cluster, first run " + binary + " create with the same settings"
+	if errors.Is(err, storesvr.ErrHasExisted) {
+		create = "its backups show that the cluster is not new"
+	} else if err != nil {
+		create += ", because the last permit has expired"
+	}
 	return true, fmt.Errorf("%w in %s: if it has run before, mount its volume or correct the data setting; if other nodes have the data, %s; "+
-		"if the data is lost, %s; only for a new cluster, first run %s create with the same settings", ErrNoData, c.Data, rejoin, restore, binary)
+		"if the data is lost, %s; %s", ErrNoData, c.Data, rejoin, restore, create)
+}
+
+// backupSearchTimeout limits how long a start with a permit waits for the bucket.
+const backupSearchTimeout = 30 * time.Second
+
+// checkPermit reports whether the node may bootstrap a new cluster. It searches for backups again, because the
+// cluster may have served from another volume since Create.
+func checkPermit(c *config.StoreSvr) (permitted bool, err error) {
+	if found, err := disk.MayBootstrap(c.Data); !found {
+		return false, err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), backupSearchTimeout)
+	defer cancel()
+	store := storeConfigOf(c, nil, nil, nil, nil)
+	err = store.CheckNoBackups(ctx)
+	return err == nil, err
 }
 
 // dataOfAnotherNode returns a directory next to the store's or inside it that is named after the node whose

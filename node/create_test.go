@@ -90,6 +90,53 @@ func TestEmbeddedNodeStartsAtOneOnlyOnce(t *testing.T) {
 	expectCreate(t, c, "has existed before")
 }
 
+func TestPermitCountsOnlyForADayAndNeverBesideBackups(t *testing.T) {
+	testenv.Slow(t)
+	redate := func(t *testing.T, permit string, age time.Duration) {
+		testenv.Must(t, os.Chtimes(permit, time.Time{}, time.Now().Add(-age)))
+	}
+	for name, tc := range map[string]struct {
+		change  func(t *testing.T, permit, backups string)
+		refusal string
+		noData  bool
+	}{
+		"23 hours old":  {change: func(t *testing.T, permit, _ string) { redate(t, permit, 23*time.Hour) }},
+		"25 hours old":  {func(t *testing.T, permit, _ string) { redate(t, permit, 25*time.Hour) }, "has expired", true},
+		"in the future": {func(t *testing.T, permit, _ string) { redate(t, permit, -25*time.Hour) }, "has expired", true},
+		"a new copy of an old permit": {func(t *testing.T, permit, _ string) {
+			text, err := os.ReadFile(permit)
+			testenv.Must(t, err)
+			heading, _, _ := strings.Cut(string(text), "\n")
+			testenv.Must(t, os.WriteFile(permit, []byte(heading+"\n"+time.Now().Add(-25*time.Hour).Format(time.RFC3339)), 0o600))
+		}, "has expired", true},
+		"beside a backup": {func(t *testing.T, _, backups string) {
+			testenv.Must(t, os.Mkdir(backups, 0o700))
+			testenv.Must(t, os.WriteFile(filepath.Join(backups, "s1-n1-1.seqbackup"), nil, 0o600))
+		}, "is not new", true},
+		"beside unreadable backups": {func(t *testing.T, _, backups string) {
+			testenv.Must(t, os.Symlink(backups, backups))
+		}, "it is unknown whether", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			data, backups := t.TempDir(), filepath.Join(t.TempDir(), "backups")
+			c := settings(t, data, "--node=n1", "--backup-dir", backups)
+			expectCreate(t, c, "")
+			tc.change(t, filepath.Join(data, "new-cluster"), backups)
+			n, err := node.Start(c, nil)
+			if !strings.Contains(fmt.Sprint(err), tc.refusal) || errors.Is(err, node.ErrNoData) != tc.noData || (err == nil) != (tc.refusal == "") {
+				t.Errorf("want the refusal %q: %v", tc.refusal, err)
+			}
+			if err == nil {
+				testenv.EventuallySucceeds(t, time.Minute, n.Ready)
+				testenv.Must(t, n.Stop(t.Context()))
+			}
+			if tc.refusal == "has expired" {
+				expectCreate(t, c, "")
+			}
+		})
+	}
+}
+
 func expectPrivate(t *testing.T, dir string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)

@@ -9,9 +9,13 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/backup/bucket"
 )
+
+// ErrHasExisted is wrapped by the error of CheckNoBackups if it has found a backup.
+var ErrHasExisted = errors.New("this cluster has existed before")
 
 // CheckNoBackups returns an error if BackupDir or BackupURL shows that the cluster has existed before, or
 // cannot be read. Such a cluster must not be declared new.
@@ -28,8 +32,8 @@ func (c *Config) CheckNoBackups(ctx context.Context) error {
 	if found == "" {
 		return nil
 	}
-	return fmt.Errorf("the backup %s shows that this cluster has existed before: to continue its counters, use seqsvr recover, "+
-		"or start with found_closed and run seqctl restore; to start again at 1, set a new backup_dir and backup_url", found)
+	return fmt.Errorf("the backup %s shows that %w: to continue its counters, %s; to start again at 1, "+
+		"move the backups away (with the Helm chart, delete the backups claims), and set a new backup_url", found, ErrHasExisted, status.RecoverRemedy)
 }
 
 // findLocalBackup returns the path of a backup, or "". A cluster of another name may share the directory,

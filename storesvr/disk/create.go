@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
+	"time"
 
 	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
@@ -14,7 +16,15 @@ import (
 // not a setting, so that it is lost together with the data. It is deleted once the node has a bootstrap ID.
 const permitFile = "new-cluster"
 
+// permitText is followed by the time at which the permit was given.
 const permitText = "This file lets the node bootstrap a new cluster, whose counters start at 1. The node then deletes it.\n"
+
+// permitLifetime bounds the harm of a permit that no start has used, such as one that is hidden under a mount
+// point or is part of a machine image. It would restart the counters whenever the real data is missing.
+const permitLifetime = 24 * time.Hour
+
+// ErrPermitExpired is the error of MayBootstrap for a permit that is too old.
+var ErrPermitExpired = errors.New("it is valid for only a day")
 
 // ErrHasData is the error of PermitBootstrap for a directory that has data.
 var ErrHasData = errors.New("the directory has data")
@@ -51,11 +61,31 @@ func PermitBootstrap(dir string) (err error) {
 	if used, err := HasData(dir); used {
 		return errors.Join(ErrHasData, err)
 	}
-	return format.WriteAtomic(filepath.Join(dir, permitFile), []byte(permitText))
+	return format.WriteAtomic(filepath.Join(dir, permitFile), []byte(permitText+time.Now().UTC().Format(time.RFC3339)+"\n"))
 }
 
-// MayBootstrap reports whether the directory has an unused permit from PermitBootstrap.
-func MayBootstrap(dir string) (bool, error) { return exists(filepath.Join(dir, permitFile)) }
+// MayBootstrap reports whether the directory has an unused permit from PermitBootstrap that is still valid.
+// A permit is dated by its text as well as its file, because a copy of the file may get a new date.
+func MayBootstrap(dir string) (bool, error) {
+	path := filepath.Join(dir, permitFile)
+	info, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	var text []byte
+	if err == nil {
+		text, err = os.ReadFile(path)
+	}
+	if err != nil {
+		return false, &format.IOError{Path: path, Op: "read", Err: err}
+	}
+	given, err := time.Parse(time.RFC3339, strings.TrimSpace(strings.TrimPrefix(string(text), permitText)))
+	// A date in the future shows a wrong clock, so the permit's age is unknown.
+	if err != nil || max(time.Since(given).Abs(), time.Since(info.ModTime()).Abs()) > permitLifetime {
+		return false, ErrPermitExpired
+	}
+	return true, nil
+}
 
 // usePermit deletes the permit once the node belongs to a Set, whichever node has bootstrapped that.
 func usePermit(dir string, id Identity) error {

@@ -20,9 +20,9 @@ func Create(start, example string, s Settings, store *config.StoreSvr) *cobra.Co
 		Short: "Allow this node to bootstrap a new cluster, once",
 		Long: `Allow this node to bootstrap a new cluster, once. Its counters start at 1.
 
-Run it for each initial node before the first start. Never run it from a unit file or a start
-script: a node that has lost its volume would then repeat its numbers. Joining nodes, replaced
-disks and further Sets do not need it.
+Run it for each initial node, at most a day before the first start. Never run it from a unit file
+or a start script: a node that has lost its volume would then repeat its numbers. Joining nodes,
+replaced disks and further Sets do not need it.
 
 It changes nothing if the data directory has data or is in use. It also refuses beside backups
 or another node's data, which show that the cluster has existed before.
@@ -50,7 +50,7 @@ It accepts the same file, environment variables and flags as ` + start + ".",
 			fmt.Fprintf(c.OutOrStdout(), "nothing to create: %s\n", whyNeedless)
 			return nil
 		}
-		fmt.Fprintf(c.OutOrStdout(), "%s is ready for a new cluster: now start the node with the same settings\n", store.Data)
+		fmt.Fprintf(c.OutOrStdout(), "%s is ready for a new cluster: now start the node with the same settings, within a day\n", store.Data)
 		return nil
 	}
 	return c
