@@ -49,7 +49,7 @@ func TestChartRefusesBadValues(t *testing.T) {
 	}
 }
 
-// Tools such as Argo CD apply this output at each sync, and run its hooks.
+// Pipelines and tools such as Argo CD install a missing release by themselves, and run its hooks.
 func TestChartTemplateNeverCreatesACluster(t *testing.T) {
 	testenv.Slow(t)
 	needChart(t)

@@ -49,7 +49,14 @@ func checkUpgrades(t *testing.T, kubeconfig string) {
 		})
 	}
 
-	succeeds("install", "image.tag=1")
+	const opening = "exec up-0 -- seqctl reopen --new --yes"
+	if notes, err := helm("install", "image.tag=1"); err != nil || !strings.Contains(notes, opening) {
+		t.Fatalf("the notes must say how to open the cluster: %v\n%s", err, notes)
+	}
+	// Unlike helm template, a real installation can look at the namespace, and must not conclude that it is new.
+	if release := output(t, command("helm", "get", "hooks", "up")) + output(t, command("helm", "get", "manifest", "up")); strings.Contains(release, "reopen") {
+		t.Errorf("the installation opens the cluster by itself:\n%s", release)
+	}
 	setReady("up-0", "False")
 	setReady("up-1", "True")
 	setReady("up-2", "True")

@@ -68,6 +68,13 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: SEQ_CONFIG
               value: /etc/seqsvr/$(POD_NAME).yaml
+            {{- if .Values.tls.secretName }}
+            {{- /* The server ignores these. They let "kubectl exec" run seqctl without flags. */}}
+            - {name: SEQ_SERVER, value: "localhost:7100"}
+            - {name: SEQ_CA, value: /etc/seqsvr-tls/ca.crt}
+            - {name: SEQ_CERT, value: /etc/seqsvr-tls/$(POD_NAME).crt}
+            - {name: SEQ_KEY, value: /etc/seqsvr-tls/$(POD_NAME).key}
+            {{- end }}
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
