@@ -40,7 +40,21 @@ func (s *Server) GetRoutes(_ context.Context, req *seqpb.RoutesRequest) (*seqpb.
 		d, _ := t.SinceOf(req.Set, 0, 0)
 		return d.Message(), nil
 	}
-	return t.Whole().Message(), nil
+	return s.wholeTable(t), nil
+}
+
+func (s *Server) wholeTable(t *router.Table) *seqpb.RouteTable {
+	whole := t.Whole().Message()
+	whole.Provisional = s.Provisional()
+	return whole
+}
+
+// Provisional reports whether a client must not take this node's cluster for its own yet. Nodes that have only
+// started without their volumes form a cluster of one closed Set, so such a cluster must first be known to be open.
+func (s *Server) Provisional() bool {
+	sv := s.serving.Load()
+	open := sv != nil && sv.Told() && sv.Closed() == nil
+	return !open && len(s.hub.Load().Sets) <= 1
 }
 
 func (s *Server) knownRoutes(req *seqpb.RoutesRequest) (*router.Table, error) {
@@ -65,7 +79,7 @@ func (s *Server) WatchRoutes(req *seqpb.RoutesRequest, stream seqpb.Seq_WatchRou
 	if err := s.awaitPush(ctx); err != nil {
 		return err
 	}
-	if err := stream.Send(t.Whole().Message()); err != nil {
+	if err := stream.Send(s.wholeTable(t)); err != nil {
 		return err
 	}
 	for {

@@ -154,6 +154,7 @@ func (c *Client) sendAdvance(ctx context.Context, conn frames.Conn, batch []*op,
 	}
 	for i, k := range batch {
 		if k.reply.tookMs = rep.TookMs; k.succeeded() {
+			c.routes.provisional.Store(false)
 			out[k.index].Before, out[k.index].Current = int64(rep.Before[i]), int64(rep.Current[i])
 			out[k.index].presence = terms.PresenceAt(rep.Presence, i)
 		}

@@ -182,6 +182,9 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 		err = fill(ops, rep)
 	}
 	if err == nil {
+		if routes := n.pool.routes; routes.provisional.Load() && slices.ContainsFunc(ops, (*op).succeeded) {
+			routes.provisional.Store(false)
+		}
 		t.observe(now, ops, rep.GetCongested())
 		t.charge(ops)
 		deliver(ops...)

@@ -25,6 +25,8 @@ const fakeSections = 16
 type fakeCluster struct {
 	*fake.Cluster
 	nodes map[string]*fakeNode
+	// provisional marks the tables that GetRoutes returns, as the nodes of a closed Set do.
+	provisional bool
 }
 
 // fakeNode is a fake node and its connections. Modify its fields only inside fakeCluster.change.
@@ -77,7 +79,7 @@ type fakeNode struct {
 }
 
 func newFake(addrs ...string) *fakeCluster {
-	c := &fakeCluster{fake.New("demo", fakeSections), map[string]*fakeNode{}}
+	c := &fakeCluster{Cluster: fake.New("demo", fakeSections), nodes: map[string]*fakeNode{}}
 	c.ID = "id-1"
 	c.Fails = func(n *fake.Node, key string, f *seqpb.Failure) *seqpb.Failure { return c.nodes[n.Addr].fails(key, f) }
 	c.change(func() {
@@ -404,7 +406,11 @@ func (f *fakeConn) GetRoutes(ctx context.Context, req *seqpb.RoutesRequest) (*se
 		return nil, err
 	}
 	f.n.c.change(func() { f.n.fetches = append(f.n.fetches, time.Now()) })
-	return f.n.GetRoutes(ctx, req)
+	table, err := f.n.GetRoutes(ctx, req)
+	if err == nil {
+		table.Provisional = f.n.c.provisional
+	}
+	return table, err
 }
 
 func (f *fakeConn) WatchRoutes(ctx context.Context, req *seqpb.RoutesRequest) (frames.RouteStream, error) {

@@ -1,13 +1,18 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/wire/frames"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/router"
 )
 
 // WithClusterID restricts the client to the cluster with this ID, as shown by seqctl status. Without this option, or
-// with an empty ID, the client takes the first cluster that answers. Either way, it never uses another.
+// with an empty ID, the client takes the first cluster that is open. Either way, it never uses another.
 func WithClusterID(id string) Option { return func(o *options) { o.clusterID = id } }
 
 // ErrWrongCluster is wrapped in the error of every call and watch while most of the addresses given to Dial lead to
@@ -43,4 +48,52 @@ func (r *routes) expectedID() string {
 		return r.opts.clusterID
 	}
 	return r.hub.Load().ClusterID
+}
+
+// Nodes that start without their volumes form a closed cluster with a new ID, which issues nothing. An application
+// that starts beside them must work once the real cluster is back. Routes from a node that does not serve therefore
+// bind the client only provisionally, until a call or a watch has had a result.
+
+func (r *routes) noteFirstTable(pb *seqpb.RouteTable) {
+	if r.opts.clusterID == "" && !r.hub.Load().Known() {
+		r.provisional.Store(pb.Provisional)
+	}
+}
+
+// leaveProvisional moves a client that is not bound yet to the cluster that its seeds have voted for. It reports
+// whether it has done so.
+func (r *routes) leaveProvisional(seeds []string, clusterID string) bool {
+	if !r.provisional.Load() {
+		return false
+	}
+	// Behind a load balancer, the established connections would stay with the closed cluster.
+	r.pool.follow(&router.Table{})
+	r.mu.Lock()
+	for _, s := range r.subscriptions {
+		if s.stop != nil {
+			s.stop()
+		}
+	}
+	r.mu.Unlock()
+	for _, seed := range seeds {
+		var pb *seqpb.RouteTable
+		ctx, cancel := context.WithTimeout(r.base, seedCheckTimeout)
+		err := r.pool.use(seed, func(c frames.Conn) (err error) {
+			pb, err = c.GetRoutes(ctx, &seqpb.RoutesRequest{Cluster: r.opts.cluster})
+			return err
+		})
+		cancel()
+		if err != nil || pb.ClusterId != clusterID {
+			continue
+		}
+		d, err := router.ParseDelta(pb)
+		if err != nil {
+			continue
+		}
+		if t, err := router.FromDelta(d); err == nil && r.provisional.CompareAndSwap(true, pb.Provisional) {
+			r.hub.Replace(t)
+			return true
+		}
+	}
+	return false
 }

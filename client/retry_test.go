@@ -256,10 +256,13 @@ func TestBatchTimeoutIsSetByEarliestCallerDeadline(t *testing.T) {
 }
 
 // Advance stands for a node whose stores never confirm an advance.
-func (f *fakeConn) Advance(ctx context.Context, _ *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
+func (f *fakeConn) Advance(ctx context.Context, req *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
 	f.n.c.change(func() { f.n.arrivals++ })
 	if err := f.arrive(ctx); err != nil {
 		return nil, err
+	}
+	if f.n.c.provisional { // A closed Set takes the advances of a restore.
+		return &seqpb.AdvanceReply{Before: []uint64{0}, Current: req.To}, nil
 	}
 	return nil, status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "the stores did not confirm")
 }

@@ -31,6 +31,8 @@ type routes struct {
 	pool    *pool
 	ids     requestIDs
 	seeds   seedCheck
+	// provisional is set while the client may still change clusters; see identity.go.
+	provisional atomic.Bool
 
 	// sets maps names to *setState. lastSet is the entry that was added last. In a cluster of one Set, lastSet saves
 	// every lookup in the map.
@@ -99,6 +101,7 @@ func (r *routes) apply(pb *seqpb.RouteTable) error {
 	if err != nil {
 		return err
 	}
+	r.noteFirstTable(pb)
 	err = r.hub.Merge(d)
 	var foreign *router.ForeignError
 	var conflict *router.ConflictError
@@ -217,7 +220,7 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.frames.dialer.Limits().Extend(fetchTimeout))
 	defer cancel()
 	return r.pool.use(addr, func(c frames.Conn) error {
-		d, t, err := getRoutes(ctx, c, &seqpb.RoutesRequest{Cluster: r.cluster(), Set: set})
+		d, t, err := r.getRoutes(ctx, c, &seqpb.RoutesRequest{Cluster: r.cluster(), Set: set})
 		if err != nil {
 			return err
 		}
@@ -234,7 +237,7 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 }
 
 // getRoutes returns the reply to a request for routes, both as an update and as a table.
-func getRoutes(ctx context.Context, c frames.Conn, q *seqpb.RoutesRequest) (d router.Delta, t *router.Table, err error) {
+func (r *routes) getRoutes(ctx context.Context, c frames.Conn, q *seqpb.RoutesRequest) (d router.Delta, t *router.Table, err error) {
 	pb, err := c.GetRoutes(ctx, q)
 	if err == nil {
 		d, err = router.ParseDelta(pb)
@@ -244,6 +247,9 @@ func getRoutes(ctx context.Context, c frames.Conn, q *seqpb.RoutesRequest) (d ro
 	}
 	if err == nil && q.Cluster != "" && t.Cluster != q.Cluster {
 		err = fmt.Errorf("it serves cluster %q, not %q: check the address", t.Cluster, q.Cluster)
+	}
+	if err == nil {
+		r.noteFirstTable(pb)
 	}
 	return d, t, err
 }

@@ -143,6 +143,10 @@ func (r *routes) checkSeeds(askAll bool) {
 	case own:
 		r.seeds.elected.Store(nil)
 	default:
+		if r.leaveProvisional(seeds, winner) {
+			r.seeds.elected.Store(nil)
+			return
+		}
 		if r.seeds.elected.Swap(&winner) == nil {
 			r.opts.clusterLog.Warn("the dialled addresses lead to another cluster", "held", own, "got", winner)
 		}

@@ -166,6 +166,58 @@ func TestWaitingCallFailsOnceItsClusterHasBeenReplaced(t *testing.T) {
 	}
 }
 
+func TestClosedSetBindsAClientOnlyOnceItHasGivenAResult(t *testing.T) {
+	key := client.UID(0)
+	for name, c := range map[string]struct {
+		pin  string
+		use  func(*testing.T, *client.Client)
+		want error
+	}{
+		"no result":  {use: func(*testing.T, *client.Client) {}},
+		"a given ID": {pin: "id-1", use: func(*testing.T, *client.Client) {}, want: client.ErrWrongCluster},
+		"a number":   {use: func(t *testing.T, c *client.Client) { work(t, c, 1) }, want: client.ErrWrongCluster},
+		"an advance": {want: client.ErrWrongCluster, use: func(t *testing.T, c *client.Client) {
+			_, err := c.Advance(t.Context(), key, 5)
+			testenv.Must(t, err)
+		}},
+		"a watched value": {want: client.ErrWrongCluster, use: func(t *testing.T, c *client.Client) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			_ = c.WatchKeys(ctx, []client.Key{key}, func(client.KeyNews) { cancel() })
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newRepointed()
+				r.old.provisional = true
+				cl := r.client(t, discardLog, client.WithClusterID(c.pin), client.WithBudget(time.Hour))
+				c.use(t, cl)
+				r.point(threeSeeds...)
+				r.old.change(func() {
+					for _, n := range r.old.nodes {
+						n.down = true
+					}
+				})
+				if _, err := cl.Alloc(t.Context(), key); !errors.Is(err, c.want) {
+					t.Fatalf("got %v, want %v", err, c.want)
+				}
+				if c.want != nil {
+					return
+				}
+				r.moved.Clear()
+				r.old.change(func() {
+					for _, n := range r.old.nodes {
+						n.down = false
+					}
+				})
+				if err := firstFailure(t, cl, 20); !errors.Is(err, client.ErrWrongCluster) {
+					t.Errorf("the client is not bound to the open cluster: %v", err)
+				}
+			})
+		})
+	}
+}
+
 func TestWatchAloneNoticesAnotherCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRepointed()

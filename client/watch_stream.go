@@ -195,6 +195,9 @@ func (s *keyStream) apply(m *seqpb.KeyValues, editor frames.KeyStream) error {
 		s.applied, s.editor = m.Edits, editor
 		notify.Ring(h.wake)
 	}
+	if len(m.Index) > 0 {
+		h.c.routes.provisional.Store(false)
+	}
 	for j, i := range m.Index {
 		if k := s.keys[i]; k != nil {
 			k.receive(int64(m.Current[j]), m.Missed > 0)

@@ -173,7 +173,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 		api := httpapi.New(httpapi.Config{
 			Pipeline: pipeline, AllowedHosts: cfg.HTTPAllowedHosts, Certs: cfg.Certs,
 			Guard: a.Guard(), Addr: cfg.Addr, Client: a.forward.client, Ids: a.ids, HTTPAddr: cfg.HTTPAddr, Faults: cfg.Faults,
-			Dialer: rpc.Dialer{TLS: dialer.TLS, Cluster: a.Server},
+			Dialer: rpc.Dialer{TLS: dialer.TLS, Cluster: a.Server}, Provisional: a.Provisional,
 			Routes: &httpapi.RouteSource{Hub: a.Routes(), Own: a.SetAndLeader, Ask: relays.routesOf},
 		})
 		if a.http, err = httpd.Serve(inTurns(cfg.HTTP), httpd.Config{

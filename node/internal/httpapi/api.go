@@ -47,6 +47,8 @@ type Config struct {
 	// Dialer connects to other nodes for admin calls. Its Cluster field also gives the ID that
 	// requests are checked against.
 	Dialer rpc.Dialer
+	// Provisional, if set, reports whether a client must not bind itself to this node's cluster yet.
+	Provisional func() bool
 	// Routes, if set, is published to clients.
 	Routes *RouteSource
 	// Faults, if set, lets the console kill nodes, and makes the console open on its demo view.

@@ -18,7 +18,7 @@ func (a *API) checkCluster(w http.ResponseWriter, r *http.Request) *problem {
 	if a.cfg.Dialer.Cluster != nil {
 		own = a.cfg.Dialer.Cluster.ClusterID()
 	}
-	if own != "" {
+	if own != "" && !a.bindsTooEarly(r) {
 		w.Header().Set(clusterHeader, own)
 	}
 	switch expected := r.Header.Get(clusterHeader); {
@@ -36,4 +36,11 @@ func (a *API) checkCluster(w http.ResponseWriter, r *http.Request) *problem {
 			Remedy: "check the address; after a restore, use the new ID from seqctl status",
 		}
 	}
+}
+
+// bindsTooEarly reports whether a response must not name the cluster. A client stays with the cluster of its first
+// response with status 200, which a closed Set gives too, for routes or for a list of keys that have all failed. The
+// path /v1/ binds nobody, and lets a client of another cluster find out where its addresses lead.
+func (a *API) bindsTooEarly(r *http.Request) bool {
+	return r.Header.Get(clusterHeader) == "" && r.URL.Path != "/v1/" && a.cfg.Provisional != nil && a.cfg.Provisional()
 }

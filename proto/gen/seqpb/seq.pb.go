@@ -1048,6 +1048,10 @@ type RouteTable struct {
 	// Empty: the message leaves the Set map as it is, and its Sets have no ranges.
 	Spaces []*Space     `protobuf:"bytes,4,rep,name=spaces" json:"spaces,omitempty"`
 	Sets   []*SetRoutes `protobuf:"bytes,5,rep,name=sets" json:"sets,omitempty"`
+
+	// Only in a whole table: the node that sent it does not serve. Its Set may be an empty, closed one that has
+	// taken the place of the real cluster, so the table should not bind a client to cluster_id.
+	Provisional bool `protobuf:"varint,6,opt,name=provisional" json:"provisional,omitempty"`
 }
 
 func (x *RouteTable) Reset() { *x = RouteTable{} }
@@ -1089,6 +1093,13 @@ func (x *RouteTable) GetSets() []*SetRoutes {
 		return x.Sets
 	}
 	return nil
+}
+
+func (x *RouteTable) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
+	}
+	return false
 }
 
 type Space struct {

@@ -479,6 +479,9 @@ type NodeReport struct {
 	// Store: the free bytes on its disk, 0 if unknown, and how many of them bulk work must leave free.
 	DiskFreeBytes    uint64 `protobuf:"varint,110,opt,name=disk_free_bytes" json:"disk_free_bytes,omitempty"`
 	DiskReserveBytes uint64 `protobuf:"varint,111,opt,name=disk_reserve_bytes" json:"disk_reserve_bytes,omitempty"`
+
+	// Store: it is the Raft leader, but does not act until it has listed the bucket; with the cause and the remedy.
+	WaitsForBucket string `protobuf:"bytes,120,opt,name=waits_for_bucket" json:"waits_for_bucket,omitempty"`
 }
 
 func (x *NodeReport) Reset() { *x = NodeReport{} }
@@ -702,6 +705,13 @@ func (x *NodeReport) GetDiskReserveBytes() uint64 {
 		return x.DiskReserveBytes
 	}
 	return 0
+}
+
+func (x *NodeReport) GetWaitsForBucket() string {
+	if x != nil {
+		return x.WaitsForBucket
+	}
+	return ""
 }
 
 // SpaceSteps describes one space's step policy and its reservation counts.
