@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
@@ -57,6 +58,9 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	defer func() {
 		if err != nil {
 			undo.run()
+		}
+		if errors.Is(err, syscall.ENOSPC) { // The binaries repeat such a start.
+			cfg.DeleteOldestBackup(cfg.Dir)
 		}
 	}()
 	undo.add(func() { closeAll(cfg.RPC, cfg.HTTP) })

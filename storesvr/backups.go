@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/backup/offsite"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -74,6 +75,31 @@ func (n *Node) checkRoomForBackup(bytes uint64) error {
 	}
 	return fmt.Errorf("the backup was skipped, because the store's disk has %d MB free and keeps %d MB in reserve: "+
 		"free some space, or set backup_dir to another disk", free>>20, reserve>>20)
+}
+
+// sameFreeSpace is how much the store may write between two readings of the free space of one disk.
+const sameFreeSpace = 1 << 20
+
+// newKeeper returns the keeper of a store's backups. As in checkRoomForBackup, equal free space shows that they
+// share a disk with the store.
+func (c *Config) newKeeper(storeFree func() (uint64, error), checkRoom func(uint64) error, from backup.Replica) *backup.Keeper {
+	return backup.NewKeeper(backup.KeeperConfig{
+		Dir: c.BackupDir, Every: c.BackupEvery, Keep: c.BackupKeep, Set: c.Set, Node: c.ID, Logger: c.Logger, CheckRoom: checkRoom,
+		SharesDisk: func() bool {
+			if storeFree == nil {
+				return false
+			}
+			here, hereErr := storeFree()
+			there, thereErr := format.Free(c.BackupDir)
+			return hereErr == nil && thereErr == nil && max(here, there)-min(here, there) <= sameFreeSpace
+		},
+	}, from)
+}
+
+// DeleteOldestBackup frees space for a store that cannot start because the disk of dir is full. The newest
+// backup stays, as do backups on another disk.
+func (c *Config) DeleteOldestBackup(dir string) {
+	c.newKeeper(func() (uint64, error) { return format.Free(dir) }, nil, nil).GiveWay()
 }
 
 // newerUpload implements leader.Config.NewerUpload.

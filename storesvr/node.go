@@ -86,10 +86,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	own := cfg.node(changed)
-	n.backups = backup.NewKeeper(backup.KeeperConfig{
-		Dir: cfg.BackupDir, Every: cfg.BackupEvery, Keep: cfg.BackupKeep, Set: cfg.Set, Node: cfg.ID, Logger: cfg.Logger,
-		CheckRoom: n.checkRoomForBackup,
-	}, backupSource{group, n})
+	n.backups = cfg.newKeeper(st.Free, n.checkRoomForBackup, backupSource{group, n})
 	n.leader = leader.New(n.ctx, leader.Config{
 		Node: own, Peers: cfg.Peers, Placement: cfg.Placement, Clock: cfg.Clock, Probe: cfg.Probe, NewerBackup: n.backups.NewerThan,
 		NewerUpload: n.newerUpload, RequestsMax: cfg.RequestIDs,

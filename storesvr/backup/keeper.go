@@ -35,6 +35,8 @@ type KeeperConfig struct {
 	Logger    *zap.Logger
 	// CheckRoom, if not nil, returns an error if a backup must not grow by that many bytes.
 	CheckRoom func(bytes uint64) error
+	// SharesDisk, if not nil, reports whether deleting a backup frees space for the store.
+	SharesDisk func() bool
 }
 
 // Keeper writes scheduled backups of a running store.
@@ -195,6 +197,7 @@ func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	}
 	began := time.Now()
 	for pause := min(max(scheduled, 0), coveragePoll); notify.Pause(ctx, pause); pause = coveragePoll {
+		_ = k.makeRoom(0) // The store grows between backups too. The next backup reports a lack of room.
 		now, open := k.from.Coverage(false)
 		if open {
 			k.noteOpen()
@@ -268,7 +271,7 @@ func (k *Keeper) write(ctx context.Context) (err error) {
 	path := filepath.Join(k.cfg.Dir, k.policy().Name(time.Now()))
 	if err := File(path, func(w io.Writer) error {
 		// Check before the store takes the snapshot from which the backup is made.
-		limited := &roomWriter{w: w, check: k.cfg.CheckRoom}
+		limited := &roomWriter{w: w, check: k.makeRoom}
 		if err := limited.claim(1); err != nil {
 			return err
 		}
@@ -279,7 +282,11 @@ func (k *Keeper) write(ctx context.Context) (err error) {
 	}
 	k.note(h, path)
 	k.cfg.Logger.Info("backup made", zap.String("file", path), zap.Time("made", h.Made))
-	for _, old := range k.policy().Expired(k.replacedBy(path), filepath.Base(path)) {
+	replaced, err := k.replacedBy(path)
+	if err != nil {
+		k.cfg.Logger.Warn("no old backup is deleted, because the new one cannot be read", zap.Error(err))
+	}
+	for _, old := range k.policy().Expired(replaced, filepath.Base(path)) {
 		if err := os.Remove(filepath.Join(k.cfg.Dir, old)); err != nil {
 			return fmt.Errorf("remove an old backup: %w", err)
 		}
@@ -302,11 +309,10 @@ func (k *Keeper) removeUnfinished() {
 // replacedBy returns the names of the files to which retention applies, now that the newest one exists.
 // Another cluster can use the same names. Its files stay, as do those that are ahead of the newest. The
 // files of an ancestor and damaged ones expire, so that they do not fill the disk.
-func (k *Keeper) replacedBy(newest string) []string {
+func (k *Keeper) replacedBy(newest string) ([]string, error) {
 	own, reached, err := headOf(newest)
 	if err != nil {
-		k.cfg.Logger.Warn("no old backup is deleted, because the new one cannot be read", zap.Error(err))
-		return nil
+		return nil, err
 	}
 	return slices.DeleteFunc(k.files(), func(name string) bool {
 		s, progress, err := headOf(filepath.Join(k.cfg.Dir, name))
@@ -317,7 +323,7 @@ func (k *Keeper) replacedBy(newest string) []string {
 			return !status.Replaced(own.Meta.Recovery.Ancestors, id, s.Made)
 		}
 		return progress.NewerThan(reached)
-	})
+	}), nil
 }
 
 func headOf(path string) (s Summary, p status.Progress, err error) {

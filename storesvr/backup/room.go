@@ -1,6 +1,13 @@
 package backup
 
-import "io"
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"go.uber.org/zap"
+)
 
 // roomStep is how much a backup may write between two checks of the free space.
 const roomStep = 1 << 20
@@ -16,7 +23,7 @@ type roomWriter struct {
 
 // claim makes sure that there is room for n more bytes.
 func (r *roomWriter) claim(n int) error {
-	if r.check == nil || n <= r.left {
+	if n <= r.left {
 		return nil
 	}
 	step := max(n, roomStep)
@@ -33,4 +40,34 @@ func (r *roomWriter) Write(b []byte) (int, error) {
 	}
 	r.left -= len(b)
 	return r.w.Write(b)
+}
+
+// makeRoom deletes old backups until CheckRoom allows that many bytes, and returns its last error.
+func (k *Keeper) makeRoom(bytes uint64) error {
+	if k.cfg.CheckRoom == nil {
+		return nil
+	}
+	for {
+		if err := k.cfg.CheckRoom(bytes); err == nil || !k.GiveWay() {
+			return err
+		}
+	}
+}
+
+// GiveWay deletes the oldest backup if that frees space for the store, and reports whether it has. The newest
+// backup stays, and so does every file that the newest one does not replace.
+func (k *Keeper) GiveWay() bool {
+	k.mu.Lock()
+	newest := k.file
+	k.mu.Unlock()
+	if newest == "" || len(k.files()) < 2 || k.cfg.SharesDisk == nil || !k.cfg.SharesDisk() {
+		return false
+	}
+	replaced, _ := k.replacedBy(newest) // An unreadable backup replaces nothing.
+	replaced = slices.DeleteFunc(replaced, func(name string) bool { return name == filepath.Base(newest) })
+	if len(replaced) == 0 || os.Remove(filepath.Join(k.cfg.Dir, replaced[0])) != nil {
+		return false
+	}
+	k.cfg.Logger.Warn("an old backup was deleted early, because the store needs its space: set backup_dir to another disk", zap.String("file", replaced[0]))
+	return true
 }

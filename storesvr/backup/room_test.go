@@ -5,7 +5,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -52,5 +55,43 @@ func TestSkippedOrInterruptedBackupLeavesNoFile(t *testing.T) {
 	room = nil
 	if err := k.write(t.Context()); err != nil || len(k.files()) != 1 {
 		t.Errorf("with room: %v, and the backups %v", err, k.files())
+	}
+}
+
+func TestOldBackupsGiveWayToTheStoreButTheNewestStays(t *testing.T) {
+	for name, c := range map[string]struct {
+		// fit is how many files the disk has room for.
+		fit, want int
+		shared    bool
+	}{
+		"enough room":  {fit: 9, want: 4, shared: true},
+		"a tight disk": {fit: 3, want: 2, shared: true},
+		"a full disk":  {fit: 0, want: 1, shared: true},
+		"another disk": {fit: 0, want: 4},
+	} {
+		dir := t.TempDir()
+		synctest.Test(t, func(t *testing.T) {
+			var fit atomic.Int64
+			fit.Store(9)
+			k := NewKeeper(KeeperConfig{
+				Dir: dir, Every: time.Hour, Keep: 5, Set: "s1", Node: "n1", Logger: zap.NewNop(), SharesDisk: func() bool { return c.shared },
+				CheckRoom: func(uint64) error {
+					if entries, _ := os.ReadDir(dir); int64(len(entries)) > fit.Load() {
+						return errNoRoom
+					}
+					return nil
+				},
+			}, &source{})
+			go k.Run(t.Context())
+			synctest.Sleep(3*time.Hour + time.Minute)
+			before := k.files()
+			foreign := filepath.Join(dir, "s1-n2-20000101T000000Z.seqbackup")
+			testenv.Must(t, os.WriteFile(foreign, nil, 0o600))
+			fit.Store(int64(c.fit))
+			synctest.Sleep(2 * coveragePoll) // long before the next backup
+			if _, err := os.Stat(foreign); err != nil || len(before) != 4 || !slices.Equal(k.files(), before[4-c.want:]) {
+				t.Errorf("%s: %q are left of %q, and another store's file: %v", name, k.files(), before, err)
+			}
+		})
 	}
 }
