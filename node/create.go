@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
+	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr"
@@ -58,9 +59,10 @@ func CreateStoreSvr(ctx context.Context, c *config.StoreSvr) (whyNeedless string
 	}
 	if dir, other := dataOfAnotherNode(c); dir != "" {
 		return "", fmt.Errorf("%s has no data of its own, but %s has the data of node %s of cluster %s: to keep its counters, use that data, node and cluster "+
-			"in the configuration; or run seqctl backup FILE --data %[2]s, start with found_closed, and run seqctl restore FILE; "+
+			"in the configuration; or run seqctl backup FILE --data %s, start with found_closed, and run seqctl restore FILE; "+
 			"to start again at 1, rename that directory, and set a new backup_dir and backup_url; "+
-			"to run a second cluster on this machine, give it another parent directory for its data, and its own backup_dir", c.Data, dir, other.Node, other.Cluster)
+			"to run a second cluster on this machine, give it another parent directory for its data, and its own backup_dir",
+			c.Data, dir, other.Node, other.Cluster, shell.Quote(dir))
 	}
 	store := storeConfigOf(c, nil, nil, nil, nil)
 	if err := store.CheckNoBackups(ctx); err != nil {

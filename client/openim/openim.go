@@ -20,6 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
+	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -53,7 +54,7 @@ type MinSeqs interface {
 func New(c *client.Client, space string, mins MinSeqs) (*Sequences, error) {
 	switch found, ok := c.Routes().Space(space); {
 	case !ok:
-		return nil, fmt.Errorf("the cluster has no space %q: run \"seqctl space add %[1]s:name --exact\"", space)
+		return nil, fmt.Errorf("the cluster has no space %q: run \"seqctl space add %s --exact\"", space, shell.Quote(space+":name"))
 	case found.Kind != terms.KindName:
 		return nil, fmt.Errorf("space %q holds uids: want an exact space of names", space)
 	case !found.Exact:

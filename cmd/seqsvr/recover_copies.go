@@ -9,9 +9,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
@@ -37,11 +40,7 @@ func (r *recovering) plan(ctx context.Context, survey *recovery.Survey) (*recove
 	}
 	survey.WarnOfUnmatched(r.Store.Data)
 	if len(r.backups) == 0 && ownErr != nil {
-		remedy := "use another node, or pass a backup or its folder with --backup"
-		if folder := cmp.Or(r.Store.BackupURL, r.Store.BackupDir); folder != "" {
-			remedy += ", such as " + recovery.Quote(folder)
-		}
-		return nil, fmt.Errorf("the data in %s cannot be recovered: %w: %s", r.Store.Data, ownErr, remedy)
+		return nil, fmt.Errorf("the data in %s cannot be recovered: %w: %s", r.Store.Data, ownErr, r.adviseBackup(survey))
 	}
 	dialer, err := r.dialer()
 	if err != nil {
@@ -50,6 +49,23 @@ func (r *recovering) plan(ctx context.Context, survey *recovery.Survey) (*recove
 	r.others.dialer = dialer
 	q.Survivors = func(base *recovery.Copy, all []*recovery.Copy) []*state.Meta { return r.others.ask(ctx, base, all) }
 	return recovery.Prepare(ctx, survey, q, r.Store.Data)
+}
+
+// adviseBackup names all flags that a recovery without the node's own data needs, so that the next attempt succeeds.
+func (r *recovering) adviseBackup(survey *recovery.Survey) string {
+	flags := "--backup " + shell.Quote(cmp.Or(r.Store.BackupURL, r.Store.BackupDir, "FILE"))
+	if slices.ContainsFunc(survey.Copies, func(c *recovery.Copy) bool { return c.Name == r.Store.Data && c.Err != nil }) {
+		flags += " " + recovery.Flag(r.Store.Data)
+	}
+	return "use another node, or the newest backups, as in " + flags
+}
+
+// workingCopy matches the directory in which a store's files are read.
+var workingCopy = regexp.MustCompile(`/\.backup-\d+`)
+
+// describeDamage words a store's error for an operator who is already following its remedy.
+func describeDamage(err error) error {
+	return errors.New(workingCopy.ReplaceAllString(strings.ReplaceAll(err.Error(), ": "+format.RemedyWipe, ""), ""))
 }
 
 // addOwnData adds the node's data directory to the survey, and its cluster ID to q. It returns an error if
@@ -65,7 +81,7 @@ func (r *recovering) addOwnData(ctx context.Context, survey *recovery.Survey, q 
 	path := filepath.Join(dir, salvageFile)
 	err := backup.File(path, func(w io.Writer) error { return backup.WriteFromDir(w, dir, dir) })
 	if missing, ok := errors.AsType[*format.MissingError](err); ok && missing.Path == dir {
-		return err // The node has run, but has never received any data.
+		return describeDamage(err) // The node has run, but has never received any data.
 	}
 	var own *recovery.Copy
 	if err == nil {
@@ -75,6 +91,7 @@ func (r *recovering) addOwnData(ctx context.Context, survey *recovery.Survey, q 
 		err = fmt.Errorf("it is from Set %s of %s, but this node is configured for Set %s of %s", own.Set, own.Whose(), q.Recover, q.Cluster)
 	}
 	if err != nil {
+		err = describeDamage(err)
 		survey.Copies = append(survey.Copies, &recovery.Copy{Name: dir, Err: err})
 		return err
 	}

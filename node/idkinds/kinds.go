@@ -15,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/ids"
 	"github.com/seqsvr/seqsvr/ids/counter"
+	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -71,7 +72,7 @@ func (m Message) Seed(ctx context.Context, c *client.Client, space, name string)
 	}
 	return fmt.Errorf("above %d is %w: the generator %q is in use, at %d, and running generators would go on issuing lower IDs: "+
 		"start a new name above %[1]d and use only that, or run \"seqctl --space %[5]s advance %[6]s --to %[1]d\" and send above with every request",
-		m.above, ids.ErrInvalid, name, current, space, key)
+		m.above, ids.ErrInvalid, name, current, space, shell.Quote(key))
 }
 
 // MessageOf builds a Message from an RFC 3339 time and a conversation name. An empty time means

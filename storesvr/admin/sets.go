@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -165,7 +166,7 @@ func checkNotAlloc(set *seqpb.SetStatus, addr string) error {
 	for _, n := range set.Stores {
 		stores = append(stores, n.Addr)
 	}
-	return fmt.Errorf("%s is a client port, not a store's: use --stores %s", addr, strings.Join(stores, ","))
+	return fmt.Errorf("%s is a client port, not a store's: use --stores %s", addr, shell.Quote(strings.Join(stores, ",")))
 }
 
 // SetMoves returns the status of migrations.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 )
@@ -210,7 +211,7 @@ func adviseLeavingOut(all []*Copy) string {
 	for _, c := range all {
 		flags = append(flags, Flag(c.Name))
 		if c.Origin == Named { // An exclusion does not apply to a file that is named.
-			named = append(named, Quote(c.Name))
+			named = append(named, shell.Quote(c.Name))
 		}
 	}
 	advice := "repeat the command with " + strings.Join(flags, " ")

@@ -1,10 +1,9 @@
 package recovery
 
 import (
-	"regexp"
 	"slices"
-	"strings"
 
+	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/storesvr/backup/bucket"
 )
 
@@ -31,14 +30,4 @@ func (e Exclusions) hasExactly(name string) bool {
 }
 
 // Flag returns the flag that excludes the named copy, quoted for a shell.
-func Flag(name string) string { return "--exclude " + Quote(name) }
-
-var plainWord = regexp.MustCompile(`^[\w./:@%+=,-]+$`)
-
-// Quote quotes a name for a shell.
-func Quote(name string) string {
-	if plainWord.MatchString(name) {
-		return name
-	}
-	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-}
+func Flag(name string) string { return "--exclude " + shell.Quote(name) }

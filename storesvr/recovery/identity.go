@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -101,7 +102,7 @@ func (p *Plan) identify(all []*Copy) (anchor *Copy, err error) {
 		} else if c.ID() != anchor.ID() && c.Dated() && c.Made.After(known.newest(anchor.ID()).Made) {
 			p.note("warning: %s is newer, but from %s: for its users and settings, name it instead", c.Name, c.Whose())
 		} else if len(named) == 0 && known.replaced(anchor.ID(), c.ID()) {
-			p.note("assuming that this cluster has replaced %s; if it was a rehearsal, name %s instead", c.Whose(), Quote(c.Name))
+			p.note("assuming that this cluster has replaced %s; if it was a rehearsal, name %s instead", c.Whose(), shell.Quote(c.Name))
 		}
 	}
 	return anchor, nil
@@ -142,7 +143,7 @@ func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
 	for _, cluster := range fitting {
 		if c := first(offered, func(c *Copy) bool { return c.ID() == cluster.ID() && p.canBeBase(c) }); c != nil {
 			advised = append(advised, c)
-			name := Quote(c.Name)
+			name := shell.Quote(c.Name)
 			if c.Origin == OwnData {
 				name = "nothing"
 			}
@@ -181,7 +182,7 @@ func (p *Plan) checkIgnored(all []*Copy, anchor *Copy) error {
 	}
 	return fmt.Errorf("%s is from %s, but this cluster is named %s, and has backups next to it: nothing was changed: name %s instead, for %s; "+
 		"if this cluster is to continue the other one and give up its own counters, repeat the command with %s",
-		anchor.Name, anchor.Whose(), q.Cluster, Quote(ignored[0].Name), ignored[0].Whose(), strings.Join(flags, " "))
+		anchor.Name, anchor.Whose(), q.Cluster, shell.Quote(ignored[0].Name), ignored[0].Whose(), strings.Join(flags, " "))
 }
 
 // checkVersion refuses to recover data that this binary could not run. A restore replays only what it knows.

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
@@ -51,6 +52,9 @@ func peekNamed(ctx context.Context, name string) (*Copy, error) {
 	if c.Err = c.readHead(ctx); errors.Is(c.Err, fs.ErrNotExist) {
 		ofSets, _ := filepath.Glob(name + ".*")
 		if ofSets = slices.DeleteFunc(ofSets, companion.MatchString); len(ofSets) > 0 {
+			for i, file := range ofSets {
+				ofSets[i] = shell.Quote(file)
+			}
 			return nil, fmt.Errorf("there is no %s: each Set has a file of its own: use %s", name, strings.Join(ofSets, " "))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
@@ -114,16 +115,16 @@ func (p *Plan) refuseSpace(c *Copy, saved terms.Space) error {
 	}
 	advice := "repeat the command with " + strings.Join(steps, " ")
 	if c.Origin == Named { // An exclusion does not apply to a file that is named.
-		advice += ", and without naming " + Quote(c.Name)
+		advice += ", and without naming " + shell.Quote(c.Name)
 		if p.Base.Origin < OwnData {
-			advice += ", but " + Quote(p.Base.Name)
+			advice += ", but " + shell.Quote(p.Base.Name)
 		}
 	}
 	space, exists := spaceNamed(p.Spaces, saved.Name)
 	restorable := !exists || space.Kind == saved.Kind && (space.Kind != terms.KindUID || c.highestUID[saved.Name] <= space.MaxUID)
 	if restorable {
 		// A restore into an open cluster changes no users, and no settings of the spaces that exist.
-		advice += ", and before writers return, add its counters with seqctl restore --merge " + Quote(c.Name)
+		advice += ", and before writers return, add its counters with seqctl restore --merge " + shell.Quote(c.Name)
 	}
 	return fmt.Errorf("%s has counters in space %s, which %s lacks or defines differently: nothing was changed: %s", c.Name, saved.Name, p.Base.Name, advice)
 }

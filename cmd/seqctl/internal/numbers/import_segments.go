@@ -9,6 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/counters"
 	"github.com/seqsvr/seqsvr/ids"
 	"github.com/seqsvr/seqsvr/ids/counter"
+	"github.com/seqsvr/seqsvr/internal/shell"
 )
 
 // segmentRow replaces the name of a segment generator by the key of its counter.
@@ -36,6 +37,7 @@ func (im *importing) checkGenerators(ctx context.Context, cl *client.Client) err
 			return err
 		}
 		return fmt.Errorf("the counter %s is in use, at %d, and running generators would go on issuing IDs below %d: use a new name, "+
-			"or, if none is running, first run \"seqctl --space %s advance %[1]s --to %[3]d\"", t.Key.Text(), current, t.To, t.Key.Space())
+			"or, if none is running, first run \"seqctl --space %s advance %s --to %[3]d\"",
+			t.Key.Text(), current, t.To, t.Key.Space(), shell.Quote(t.Key.Text()))
 	})
 }

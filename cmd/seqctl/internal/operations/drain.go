@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
+	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -28,7 +29,7 @@ If it is interrupted, the drain continues; run it again to follow the progress.`
 			d := &drain{App: a, node: args[0], request: &seqpb.DrainRequest{Node: args[0]}}
 			err := atSetOf(c.Context(), a, d.node, app.AdminCall{
 				Lasts: true, Repeatable: rpc.RetryOf(d.request).Safe(), Heard: func() time.Time { return d.heardAt },
-				Interrupted: fmt.Sprintf("the drain of %s continues in the cluster if it has begun: follow it with seqctl drain %s, or stop it with seqctl undrain %s", d.node, d.node, d.node),
+				Interrupted: fmt.Sprintf("the drain of %s continues in the cluster if it has begun: follow it with seqctl drain %s, or stop it with seqctl undrain %s", d.node, shell.Quote(d.node), shell.Quote(d.node)),
 			}, d.follow)
 			if err != nil {
 				return err
