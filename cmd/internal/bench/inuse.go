@@ -4,13 +4,17 @@ import (
 	"context"
 	"fmt"
 	"io"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 )
 
 // A run takes real numbers, which cannot be given back. This file stops an operator from taking them from the
 // counters of an application by mistake.
 
+var errInUse = cli.Usagef("no number was taken, because the counters may be in use: choose other keys, or pass --yes")
+
 // checkUnused asks for confirmation if counters of the run have issued numbers already. If nobody can be asked, it
-// warns. With verification, the counters must have been read.
+// refuses. With verification, the counters must have been read.
 func (m *measurement) checkUnused(ctx context.Context, stderr io.Writer) error {
 	if m.cfg.yes {
 		return nil
@@ -25,7 +29,7 @@ func (m *measurement) checkUnused(ctx context.Context, stderr io.Writer) error {
 	fmt.Fprintf(stderr, "warning: %s. The run takes numbers from them for good, so an application that uses them "+
 		"will see gaps. Choose other keys with --space or --first-key, or pass --yes.\n", finding)
 	if m.cfg.confirm == nil {
-		return nil
+		return errInUse
 	}
 	return m.cfg.confirm("take numbers from counters that may be in use")
 }

@@ -16,7 +16,7 @@ type unreadable struct{ *fake }
 
 func (unreadable) current(context.Context, []int, []uint64) error { return errFake }
 
-func TestCountersInUseCauseAQuestionOrAWarning(t *testing.T) {
+func TestCountersInUseCauseAQuestionOrARefusal(t *testing.T) {
 	declined := errors.New("declined")
 	const all, sampled = "warning: 5000 of the 5000 counters", "warning: 1000 of 1000 sampled counters"
 	for name, c := range map[string]struct {
@@ -29,10 +29,12 @@ func TestCountersInUseCauseAQuestionOrAWarning(t *testing.T) {
 		"new counters, not verified": {terminal: true, noVerify: true},
 		"declined":                   {start: 7, terminal: true, answer: declined, warning: all},
 		"accepted":                   {start: 7, terminal: true, warning: all},
-		"no terminal":                {start: 7, warning: all},
+		"no terminal":                {start: 7, answer: errInUse, warning: all},
+		"new counters, no terminal":  {},
+		"--yes, no terminal":         {start: 7, yes: true},
 		"--yes":                      {start: 7, terminal: true, yes: true},
 		"not verified":               {start: 7, terminal: true, noVerify: true, answer: declined, warning: sampled},
-		"unreadable":                 {noVerify: true, unreadable: true, warning: "could not be read (no answer)"},
+		"unreadable":                 {noVerify: true, unreadable: true, answer: errInUse, warning: "could not be read (no answer)"},
 	} {
 		f, asked := &fake{start: c.start}, false
 		cfg := &config{

@@ -126,7 +126,7 @@ func TestEveryTargetAndModeWorksOnRealCluster(t *testing.T) {
 	})
 	t.Run("counters need not be new", func(t *testing.T) {
 		for range 2 {
-			if code, out, errs := seqbench("--server", rpc, "--mode", "coalesced", "--keys", "10", "--callers", "4", "--warmup", "0s", "--duration", "100ms"); code != 0 || !strings.Contains(out, "yes: no duplicate") {
+			if code, out, errs := seqbench("--yes", "--server", rpc, "--mode", "coalesced", "--keys", "10", "--callers", "4", "--warmup", "0s", "--duration", "100ms"); code != 0 || !strings.Contains(out, "yes: no duplicate") {
 				t.Errorf("exit %d: %s %s", code, out, errs)
 			}
 		}

@@ -105,7 +105,7 @@ Exit status: 0 done, 1 failed or wrong numbers seen, 2 wrong usage.`,
 	fs.StringVar(&c.space, "space", client.DefaultSpace, "space of the keys; keys in spaces other than "+client.DefaultSpace+" are names")
 	fs.IntVar(&c.db, "db", 0, "database to SELECT, with --target redis")
 	fs.BoolVar(&c.noVerify, "no-verify", false, "do not check the numbers")
-	fs.BoolVar(&c.yes, "yes", false, "take numbers from counters that are in use, without a question or a warning")
+	fs.BoolVar(&c.yes, "yes", false, "take numbers from counters that are in use, without being asked")
 	fs.Uint64Var(&c.seed, "seed", 1, "random seed for choosing keys")
 	fs.DurationVar(&c.timeout, "timeout", 5*time.Second, "how long a call may take")
 	fs.StringVar(&c.output, "output", "table", "table or json")

@@ -99,7 +99,7 @@ func TestVerifierDetectsDuplicatesGapsAndReordering(t *testing.T) {
 				if c.bend != nil {
 					f.tamper = c.bend(f)
 				}
-				r, errs, err := runFake(t, f, config{callers: 3, keys: 5, duration: 50 * time.Millisecond})
+				r, errs, err := runFake(t, f, config{callers: 3, keys: 5, duration: 50 * time.Millisecond, yes: true})
 				if r.Allocations == 0 || r.Errors != c.errors {
 					t.Errorf("%d allocations, %d errors, want %d", r.Allocations, r.Errors, c.errors)
 				}
