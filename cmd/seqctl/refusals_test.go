@@ -19,9 +19,21 @@ import (
 
 func TestBackupReplacesOnlyAFileThatItContinues(t *testing.T) {
 	t.Parallel()
-	server, file := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC, write(t, "nightly", "not a backup")
+	server, file := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC, write(t, "nightly", "")
 	for _, command := range []string{"alloc 7", "advance 8 --to 50", "space add trial:name", "--space trial alloc a", "space drop trial --force --yes"} {
 		expectRun(t, server, "", command, 0)
+		expectRun(t, server, "", "backup "+file, 0, file)
+	}
+	const table = "conversation,last_seq\nroom,5\n"
+	other := write(t, "last.csv", table)
+	expectRun(t, server, "", "backup "+other, 1, "is kept", "it is not a backup")
+	if kept, _ := os.ReadFile(other); string(kept) != table {
+		t.Errorf("the file has become %q", kept)
+	}
+	whole, err := os.ReadFile(file)
+	testenv.Must(t, err)
+	for _, length := range []int{20, len(whole) / 2, len(whole) - 1} { // A damaged backup is replaced.
+		testenv.Must(t, os.WriteFile(file, whole[:length], 0o600))
 		expectRun(t, server, "", "backup "+file, 0, file)
 	}
 	own, err := recovery.ReadNamed(t.Context(), file, io.Discard)

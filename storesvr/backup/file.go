@@ -40,6 +40,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // ErrNotOne is wrapped by the error for a file that is not a backup or is damaged.
 var ErrNotOne = errors.New("not a whole backup")
 
+// ErrNoHeader is wrapped, besides ErrNotOne, if nothing shows that the file has ever been a backup.
+var ErrNoHeader = errors.New("it has no backup header")
+
 type storedHeading struct {
 	Heading
 	Newer *newerFields `json:"newer,omitempty"`
@@ -54,10 +57,10 @@ func readHeading(r *bufio.Reader) (h storedHeading, err error) {
 	line, err := r.ReadSlice('\n')
 	text, ok := strings.CutPrefix(strings.TrimSuffix(string(line), "\n"), headingMagic)
 	sum, text, spaced := strings.Cut(text, " ")
-	if err != nil || !ok || !spaced {
-		return h, fmt.Errorf("%w: it has no backup header", ErrNotOne)
+	if !ok {
+		return h, fmt.Errorf("%w: %w", ErrNotOne, ErrNoHeader)
 	}
-	if sum != fmt.Sprintf("%08x", crc32.Checksum([]byte(text), castagnoli)) {
+	if err != nil || !spaced || sum != fmt.Sprintf("%08x", crc32.Checksum([]byte(text), castagnoli)) {
 		return h, fmt.Errorf("%w: its header is damaged", ErrNotOne)
 	}
 	if err := json.Unmarshal([]byte(text), &h); err != nil {

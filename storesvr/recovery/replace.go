@@ -6,19 +6,27 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
 // CheckReplaces returns the reason why a verified new backup must not replace the file at path, if there is one.
-// After a loss or a rollback, that file may be the only copy of the counters. A damaged file has nothing to keep.
+// After a loss or a rollback, that file may be the only copy of the counters. A damaged backup has nothing to keep,
+// but a file of any other kind may be the operator's own.
 func (c *Copy) CheckReplaces(ctx context.Context, path string) error {
 	old, err := peekNamed(ctx, path)
+	info, statErr := os.Stat(path)
 	switch {
-	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("it cannot be compared with the new backup: %w", err)
-	case err != nil:
+	case statErr == nil && info.Size() == 0, errors.Is(err, fs.ErrNotExist):
+		return nil
+	case errors.Is(err, backup.ErrNoHeader):
+		return errors.New("it is not a backup")
+	case errors.Is(err, backup.ErrNotOne):
 		return ctx.Err()
+	case err != nil:
+		return fmt.Errorf("it cannot be compared with the new backup: %w", err)
 	case old.ID() != c.ID() && !status.Replaced(c.Meta.Recovery.Ancestors, old.ID(), old.Made):
 		return fmt.Errorf("it is from %s, which %s has not replaced", old.Whose(), c.Whose())
 	case old.Set != c.Set:

@@ -71,7 +71,7 @@ func writeFile(ctx context.Context, a *app.App, name string, content func(io.Wri
 		}
 		if absent == nil {
 			if err := c.CheckReplaces(ctx, path); err != nil {
-				return fmt.Errorf("%s is kept: %w: restore it if this cluster should have its counters; otherwise move it aside, or name another file", path, err)
+				return fmt.Errorf("%s is kept: %w: move it aside, name another file, or recover from it if this cluster should have its counters", path, err)
 			}
 		}
 		c.Name = name
