@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	_ "github.com/seqsvr/seqsvr/cmd/internal/quiet" // hides a warning of a library that Kitex links
 	"github.com/seqsvr/seqsvr/internal/decimalflag"
 )
 

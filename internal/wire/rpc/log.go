@@ -10,8 +10,6 @@ import (
 	"github.com/cloudwego/kitex/pkg/klog"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
-
-	_ "github.com/seqsvr/seqsvr/internal/wire/rpc/quiet" // hides a warning of a library that Kitex links
 )
 
 // kitexLog is the destination of Kitex's own log. Kitex has one global logger and sets it without a
