@@ -343,8 +343,12 @@ func clusterCommand(c *client, a [][]byte) {
 		}
 		w.text(b.String())
 	case "INFO":
-		w.text(fmt.Sprintf("cluster_enabled:1\r\ncluster_state:ok\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\ncluster_known_nodes:%d\r\ncluster_size:%d\r\n",
-			slots, slots, len(members), len(members)))
+		state := "ok"
+		if !c.s.ready() {
+			state = "fail"
+		}
+		w.text(fmt.Sprintf("cluster_enabled:1\r\ncluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\ncluster_known_nodes:%d\r\ncluster_size:%d\r\n",
+			state, slots, slots, len(members), len(members)))
 	case "MYID":
 		for _, m := range members {
 			if m.myself {

@@ -206,3 +206,11 @@ func TestRedisWaitCommandReportsNumberOfDurableReplicas(t *testing.T) {
 		}
 	}
 }
+
+func TestClusterStateFailsWhileTheNodeCannotServe(t *testing.T) {
+	s, f := startSentinel(t, Config{}, "a1")
+	expectReply(t, s, "CLUSTER INFO", "cluster_state:ok")
+	f.down.Store(true)
+	expectReply(t, s, "CLUSTER INFO", "cluster_state:fail")
+	expectReply(t, s, "PING", "PONG")
+}
