@@ -87,7 +87,8 @@ func (r *Reader) mayBeHeader(rec record) bool {
 		return c.text != "" && (!wordLike.MatchString(c.text) || missing.MatchString(c.text))
 	})
 	chosen := isPosition(o.KeyColumn) && isPosition(o.ValueColumn)
-	return rec.width() >= 2 && (rec.named(o.ValueColumn, valueRole) != nil || words && (chosen || rec.named(o.KeyColumn, keyRole) != nil))
+	hasCounter := rec.named(o.ValueColumn, valueRole) != nil || rec.named(o.ValueColumn, nextRole) != nil
+	return rec.width() >= 2 && (hasCounter || words && (chosen || rec.named(o.KeyColumn, keyRole) != nil))
 }
 
 func (r *Reader) findLayout(head []line) error {

@@ -197,6 +197,7 @@ var ambiguousFiles = []struct {
 	{"name,max_value,next_id\na,999999,1", 1, "--key-column", Options{KeyColumn: "1", NextColumn: "next_id"}, "a=0"},
 	{"name,next_number,min_value,max_value\na,58,1,999999", 1, "--key-column", Options{KeyColumn: "1", NextColumn: "2"}, "a=57"},
 	{"sequence_name,next_val\na,58", 1, "--value-column 2", Options{ValueColumn: "next_val"}, "a=58"},
+	{"code,number_next\norders,432", 1, "--next-column 2", Options{NextColumn: "2"}, "orders=431"},
 	{"TABLE_NAME\tAUTO_INCREMENT\na\t58", 1, "--next-column 2", Options{NextColumn: "auto_increment"}, "a=57"},
 	{"name,now_value,max_value\na,57,999999", 1, "--value-column", Options{KeyColumn: "1", ValueColumn: "2"}, "a=57"},
 	{"name,stand,max_value\na,57,999999", 1, "--value-column", Options{KeyColumn: "1", ValueColumn: "stand"}, "a=57"},
