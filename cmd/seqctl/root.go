@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"errors"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -40,7 +39,7 @@ If SEQ_CLUSTER_ID is set, only the cluster with that ID is used.`,
 			return a.Check()
 		},
 	}
-	server := cmp.Or(os.Getenv(app.ServerVariable), app.DefaultServer)
+	server := cmp.Or(cli.Getenv(app.ServerVariable), app.DefaultServer)
 	fs := root.PersistentFlags()
 	fs.StringVar(&a.Server, "server", server, "HOST:PORT[,HOST:PORT…] to try (also "+app.ServerVariable+")")
 	fs.StringVar(&a.TokenFile, "token-file", "", "file with the token to log in with (or the token itself in "+cli.TokenVariable+")")

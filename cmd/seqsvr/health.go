@@ -40,7 +40,7 @@ reads ` + installedConfig + `. It needs no login.`,
 	c := &config.Combined{}
 	keys := config.NewKeys(cmd.Flags(), c.Declare)
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = f.Name != "http" })
-	file := cmd.Flags().String("config", os.Getenv(configVariable), "the node's configuration file (also "+configVariable+")")
+	file := cmd.Flags().String("config", cli.Getenv(configVariable), "the node's configuration file (also "+configVariable+")")
 	timeout := cmd.Flags().Duration("timeout", 3*time.Second, "time limit")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var unreadable error

@@ -2,12 +2,12 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/daemon"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
@@ -54,7 +54,7 @@ func createCommand() *cobra.Command {
 func withConfigVariable(cmd *cobra.Command) *cobra.Command {
 	file := cmd.Flags().Lookup("config")
 	file.Usage += " (also " + configVariable + ")"
-	_ = file.Value.Set(os.Getenv(configVariable))
+	_ = file.Value.Set(cli.Getenv(configVariable))
 	return cmd
 }
 
