@@ -8,7 +8,7 @@ import (
 
 func declareAllowedHosts(fs *pflag.FlagSet, hosts *[]string) {
 	fs.StringSliceVar(hosts, "http-allowed-hosts", nil,
-		"host names that HTTP clients may use besides those in http_advertise and the certificate; *.example.com matches all subdomains")
+		"host names that HTTP clients may use besides the node's advertised one and those in its certificate; *.example.com matches all subdomains")
 }
 
 var hostPattern = regexp.MustCompile(`^(\*\.)?[\w-]+(\.[\w-]+)*\.?$`)

@@ -26,9 +26,8 @@ const (
 func spaceListCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
-		Short: "Show the cluster's spaces; by default the first is Redis database 0, the next 1, and so on",
-		Long: `Show the cluster's spaces; by default the first is Redis database 0, the next 1, and so on.
-A dropped space keeps its place.
+		Short: "Show the cluster's spaces",
+		Long: `Show the cluster's spaces, in the order of their creation. A dropped space keeps its place.
 
 The stores count the keys in the background. Under load, a count can lag by 30 seconds
 for each million keys of a Set.`,
