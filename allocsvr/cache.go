@@ -42,6 +42,15 @@ func cachedRoutes(cfg *Config, log *zap.Logger) (*router.Table, error) {
 	return t, nil
 }
 
+// ForgetRoutes deletes the cached routes of a stopped node. After a recovery, they may be those of an empty
+// cluster, which would mislead the clients until the node has a session.
+func ForgetRoutes(dataDir string) error {
+	if err := os.Remove(filepath.Join(dataDir, routesFile)); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
 // saveRoutesEvery is the minimum interval between writes of the route cache. During a planned
 // handover the routes change a hundred times a second, and each write is an fsync on a disk that
 // may also hold a StoreSvr's log. A slightly stale cache only slows down the next start.

@@ -129,14 +129,26 @@ func TestBrokenLinksAreFound(t *testing.T) {
 	}
 }
 
-// A message names a procedure by its title, which must be a heading or a row of a table on that page.
-func TestProceduresThatMessagesNameExist(t *testing.T) {
+// A message names a section by its title and its page, in one string, so that this test finds it.
+func TestSectionsThatMessagesNameExist(t *testing.T) {
 	named := regexp.MustCompile(`"([A-Z][^"\\\n]+)\\?" in (docs/[\w/-]+\.md)`)
-	for _, name := range files(t, ".go", ".js") {
-		for _, m := range named.FindAllStringSubmatch(read(t, name), -1) {
-			if page := read(t, m[2]); !strings.Contains(page, "# "+m[1]+"\n") && !strings.Contains(page, "\n| "+m[1]) {
-				t.Errorf("%s: %s has no procedure %q", name, m[2], m[1])
+	vague := regexp.MustCompile(`(?m)^[^/\n]*(?:[Ff]ollow \\?"[A-Z][^"\n]*(?:" ?\+$|" in the )|in the \w+ guide).*`)
+	found := 0
+	for _, name := range files(t, ".go", ".js", ".yml", ".yaml", ".txt") {
+		if strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		text := read(t, name)
+		for _, m := range named.FindAllStringSubmatch(text, -1) {
+			if found++; !strings.Contains(read(t, m[2]), "# "+m[1]+"\n") {
+				t.Errorf("%s: %s has no section %q", name, m[2], m[1])
 			}
 		}
+		for _, line := range vague.FindAllString(text, -1) {
+			t.Errorf("%s names a section without its page: %s", name, line)
+		}
+	}
+	if found == 0 {
+		t.Error("no message names a section")
 	}
 }

@@ -211,15 +211,21 @@ type memberConn struct {
 	admission *admission
 }
 
-// Founding returns a store's bootstrap ID. A store that missed the recovery of this node's own store
-// counts as unreachable. The AllocSvr may not know of that recovery yet, because its arena is older
-// or empty and its own store may answer late.
+// Founding returns a store's bootstrap ID. Once this node's own store is from a recovery, any store that is not
+// from that recovery or a later one counts as unreachable: it has old data, or was bootstrapped empty after the
+// loss. The AllocSvr may not know of the recovery yet, because its arena is older or empty and its own store may
+// answer late.
 func (c memberConn) Founding(ctx context.Context, q *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
 	reply, err := c.storeConn.Founding(ctx, q)
-	if err == nil && status.Supersedes(c.admission.store.Standing().BootstrapID, reply.Founding) {
+	if err == nil && missedRecovery(c.admission.store.Standing().BootstrapID, reply) {
 		return nil, fmt.Errorf("store %s missed the recovery of its Set", reply.Node)
 	}
 	return reply, err
+}
+
+func missedRecovery(own string, other *seqpb.FoundingReply) bool {
+	hasData := other.Founding != "" || other.ClusterId != ""
+	return status.Recovered(own) && hasData && other.Founding != own && !status.Supersedes(other.Founding, own)
 }
 
 // Session opens a session stream, after checking that this node belongs to the Set and that the

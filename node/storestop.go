@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -49,13 +50,24 @@ func (s *Store) releaseIfNeeded(ctx context.Context) error {
 	for {
 		reply, err := s.askRelease(ctx)
 		answered := err == nil && reply.GetRefusal() == nil
-		if answered && !reply.Releasing || !answered && !s.neededForQuorum(ctx) && ctx.Err() == nil {
+		if answered && !reply.Releasing || !answered && (!s.neededForQuorum(ctx) || s.setWaitsForBucket(ctx)) && ctx.Err() == nil {
 			return nil
 		}
 		if !notify.Pause(ctx, releasePoll) {
 			return fmt.Errorf("not all sections were released (%w): start the stores again before rebooting an AllocSvr's machine, and raise stop_timeout", ctx.Err())
 		}
 	}
+}
+
+// setWaitsForBucket reports whether the Set has not served since all its stores restarted. It can release nothing,
+// and the remedy may need a stop.
+func (s *Store) setWaitsForBucket(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, stopCallTimeout)
+	defer cancel()
+	reply, _ := s.Admin().Status(ctx, &seqpb.StatusRequest{}) // A failure shows no wait.
+	return slices.ContainsFunc(reply.GetSets(), func(set *seqpb.SetStatus) bool {
+		return slices.ContainsFunc(set.Stores, func(n *seqpb.StoreStatus) bool { return n.Report.GetWaitsForBucket() != "" })
+	})
 }
 
 func (s *Store) sectionsWithoutOwner() (n uint64) {

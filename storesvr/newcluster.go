@@ -33,7 +33,8 @@ func (c *Config) CheckNoBackups(ctx context.Context) error {
 		return nil
 	}
 	return fmt.Errorf("the backup %s shows that %w: to continue its counters, %s; to start again at 1, "+
-		"move the backups away (with the Helm chart, delete the backups claims), and set a new backup_url", found, ErrHasExisted, status.RecoverRemedy)
+		"set a new backup_dir and backup_url (the Helm chart fixes backup_dir, so delete its backups claims)",
+		found, ErrHasExisted, status.RecoverRemedy)
 }
 
 // findLocalBackup returns the path of a backup, or "". A cluster of another name may share the directory,

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/daemon"
 	"github.com/seqsvr/seqsvr/cmd/internal/fromtable"
@@ -138,6 +139,7 @@ func (r *recovering) Prepare(cmd *cobra.Command) (start bool, err error) {
 	}
 	data, g := "the data of "+cmp.Or(since, all[0].AsOf()).Format(time.RFC3339), merged.Meta.Genesis
 	assumed.Announce(out, data)
+	r.counters.Offer(out, merged.Meta)
 	if err := r.counters.Check(out, terms.Seq(assumed.Margin), 0, journal.Served(g.Cluster, g.ClusterID, []string{g.Set}, unopened)); err != nil {
 		return false, err
 	}
@@ -192,6 +194,9 @@ func (r *recovering) Prepare(cmd *cobra.Command) (start bool, err error) {
 	}
 	if err != nil {
 		return false, fmt.Errorf("the recovery is incomplete: %w: nothing is lost: run it again", err)
+	}
+	if err := allocsvr.ForgetRoutes(r.Alloc.Data); err != nil {
+		fmt.Fprintln(out, "warning:", err)
 	}
 	fmt.Fprintf(out, "Set %s is recovered; the old data is in %s\n", g.Set, aside)
 	if chosen.Ownership != nil {

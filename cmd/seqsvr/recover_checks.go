@@ -159,7 +159,7 @@ func (r *recovering) checkMembers(ctx context.Context, out io.Writer, dialer rpc
 			running = append(running, reply.Node)
 		case reply.Set != m.Genesis.Set:
 		case reply.Members != nil && reply.ClusterId != m.Genesis.ClusterID:
-			return fmt.Errorf("%s leads a Set %s that was bootstrapped again: load the backup with seqctl restore, or stop its nodes and move their data aside", reply.Node, reply.Set)
+			return fmt.Errorf("%s leads a Set %s that was bootstrapped again: nothing was changed: stop its nodes and move their data aside, and then repeat this command", reply.Node, reply.Set)
 		case reply.Members != nil, status.Supersedes(reply.Founding, m.Genesis.BootstrapID):
 			return fmt.Errorf("%s still runs Set %s, so nothing was recovered: start this node with seqsvr run, on an empty directory if its data is lost or refused", reply.Node, reply.Set)
 		default:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -78,6 +79,16 @@ func (s *Set) problems(now time.Time) []Problem {
 		}, "Set %s does not answer", s.Name)
 		return in.found
 	}
+	for _, n := range s.Stores {
+		// Such a leader reports too little for the other checks, which would find lost stores.
+		if why := n.Report.GetWaitsForBucket(); why != "" {
+			in.add(Problem{
+				Kind: NoLeader, Bad: true, Node: n.Id, Command: "seqctl verify " + shell.Quote(n.Report.UploadUrl),
+				Why: "No data is known to be lost, so do not recover it: " + why + ".",
+			}, "Set %s waits for its bucket", s.Name)
+			return in.found
+		}
+	}
 	in.checkData()
 	in.checkFiles()
 	in.checkQuorum()
@@ -104,25 +115,28 @@ func (s *Set) problems(now time.Time) []Problem {
 
 func (s *inspection) checkData() {
 	if s.Closed != "" {
-		advice := "Restore it, or reopen it above every number that may have been issued."
-		if status.NeedsRestore(s.Closed) {
-			advice = "Restore the newest backup, which also opens it."
+		advice, command := "To continue its counters, "+status.RecoverRemedy+"; "+status.CountersAdvice+".", "seqsvr recover --help"
+		if s.startCommand("storesvr") == startTier("storesvr") {
+			command = "seqctl restore --help"
+		}
+		if !status.NeedsRestore(s.Closed) {
+			advice += " If no backup is newer than its data, run seqctl reopen."
 		}
 		if status.AwaitsRestore(s.Closed) && s.Directory {
-			advice += " If the nodes only lack their volumes, stop them and mount those; " + status.NewClusterRemedy + "."
+			advice = "If the nodes only lack their volumes, stop them and mount those; " + status.NewClusterRemedy + ". " + advice
 		}
 		if status.HasStaleRanges(s.Closed) {
 			advice = "Two Sets claim the same keys: " + status.StaleRangesRemedy + "."
 		}
 		s.add(Problem{
-			Kind: SetClosed, Bad: true, Command: "seqctl restore --help",
+			Kind: SetClosed, Bad: true, Command: command,
 			Why: "It issues no numbers, to prevent duplicates. " + advice,
 		}, "Set %s is closed: %s", s.Name, status.DescribeClosed(s.Closed))
 	}
 	if s.Differ != "" {
 		s.add(Problem{
 			Kind: ReplicasDiverged, Bad: true, Command: "seqctl backup FILE --data DIR",
-			Why: `The correct replica is unknown. Follow "Replicas have diverged" in the recovery guide.`,
+			Why: `The correct replica is unknown. Follow "Replicas have diverged" in docs/operate/recovery-exceptions.md.`,
 		}, "Set %s: %s", s.Name, s.Differ)
 	}
 }
@@ -169,7 +183,7 @@ func (s *inspection) checkQuorum() {
 		s.add(Problem{
 			Kind: NoQuorum, Bad: true, Command: s.startCommand("storesvr"),
 			Why: "Its keys are not served once the leases expire. Start the stores; service resumes when a majority is up. " +
-				"If their data is gone, use seqsvr recover as in " + status.QuorumRunbook + ".",
+				"If their data is gone, use seqsvr recover as in " + status.QuorumRunbook + "; " + status.CountersAdvice + ".",
 		}, "Set %s has no quorum: %d of %d stores are unreachable (%s)", s.Name, len(down), len(s.Stores), strings.Join(down, ", "))
 		return
 	}
@@ -230,7 +244,7 @@ func (s *inspection) checkFiles() {
 			s.add(Problem{
 				Kind: DataDeleted, Node: n.Id, Bad: true, Command: s.startCommand("storesvr"),
 				Why: "It fails at its next flush or backup. Restart it on an empty directory, one store at a time, and it copies the data from the others. " +
-					`If all are affected, stop the writers and follow "All stores are lost" in the recovery guide.`,
+					"If all are affected, stop the writers and follow " + status.QuorumRunbook + ".",
 			}, "Store %s runs on deleted data: %s is gone", n.Id, path)
 		}
 	}
@@ -288,7 +302,7 @@ func (s *inspection) checkCutover() {
 		if failure := n.Report.GetCutoverFailure(); failure != "" {
 			s.add(Problem{
 				Kind: CutoverFailing, Node: n.Id, Bad: true, Command: "seqctl cutover",
-				Why: "Other keys are served. The cutover guide lists the remedies.",
+				Why: "Other keys are served. docs/use/cutover.md lists the remedies.",
 			}, "%s refuses the keys of the cutover: %s", n.Id, failure)
 		}
 	}
@@ -366,7 +380,7 @@ func (s *inspection) checkCertificates() {
 	if len(caExpiries) > 0 {
 		s.checkExpiry(Problem{
 			Kind: CAExpiring, Command: "seqctl certs rotate-ca DIR",
-			Why: `New connections fail after that. Follow "Rotate the CA" in the security guide.`,
+			Why: `New connections fail after that. Follow "Rotate the CA" in docs/operate/security.md.`,
 		}, "The CA certificate of Set "+s.Name, slices.Min(caExpiries))
 	}
 }

@@ -89,11 +89,11 @@ func MissingProblems(missing RangesBySet) (problems []Problem) {
 			Kind: RangesMissing, Bad: true, Set: name, Command: "seqctl restore --help",
 			What: fmt.Sprintf("Set %s lacks keys that the directory assigns to it: %s", name, keys),
 			Why: "They are not served. Its stores have started on empty or stale data. " +
-				`Start them with their latest data, or follow "A Set is lost" in the recovery guide.`,
+				`Start them with their latest data, or follow "A Set is lost" in docs/operate/recovery-exceptions.md.`,
 		}
 		if name == sets.Unassigned {
 			p.What, p.Command = "No Set owns "+keys, "seqctl set list"
-			p.Why = `These keys are not served. Follow "Rebuild a cluster of several Sets" in the recovery guide.`
+			p.Why = `These keys are not served. Follow "Rebuild a cluster of several Sets" in docs/operate/recovery-exceptions.md.`
 		}
 		problems = append(problems, p)
 	}

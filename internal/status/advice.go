@@ -1,12 +1,15 @@
 package status
 
 // QuorumRunbook names the procedure for a Set whose quorum cannot be brought back.
-const QuorumRunbook = `"Two of three stores are lost" in docs/operate/recovery.md`
+const QuorumRunbook = `"Recover lost data" in docs/operate/recovery.md`
 
 // RecoverRemedy is the advice for a Set whose stores have all lost their data, or have been rolled back.
 // A store cannot tell how it is deployed, so the advice names both commands, as the manual does.
-const RecoverRemedy = `follow "Recover lost data" in docs/operate/recovery.md: stop the nodes, and run seqsvr recover --backup on one ` +
-	`(with separate tiers or the Helm chart, use seqctl restore)`
+const RecoverRemedy = "follow " + QuorumRunbook + ": stop the nodes, and run seqsvr recover --backup on one " +
+	"(with separate tiers or the Helm chart, use seqctl restore)"
+
+// CountersAdvice belongs to any advice or plan that leads to a margin, because a margin cannot be taken back.
+const CountersAdvice = "if your database has the last numbers, --counters continues conversations exactly, without the permanent margin"
 
 // NewClusterRemedy is the advice for a first Set that was bootstrapped closed, although it is meant to be new.
 const NewClusterRemedy = "only if the cluster has never issued a number, run seqctl reopen --new"

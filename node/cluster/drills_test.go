@@ -59,7 +59,7 @@ var drilled = []string{
 func guide(t *testing.T) string {
 	t.Helper()
 	var pages []string
-	for _, name := range []string{"recovery", "recovery-exceptions", "separate-tiers"} {
+	for _, name := range []string{"recovery", "recovery-exceptions", "backups", "separate-tiers"} {
 		page, err := os.ReadFile("../../docs/operate/" + name + ".md")
 		must(t, err)
 		pages = append(pages, string(page))
@@ -85,7 +85,7 @@ func TestEveryRecoveryProcedureHasATest(t *testing.T) {
 
 func (d *drill) run(title string) {
 	d.t.Helper()
-	_, page, found := strings.Cut(guide(d.t), "\n### "+title+"\n")
+	_, page, found := strings.Cut(guide(d.t), "## "+title+"\n")
 	if !found || !slices.Contains(drilled, title) {
 		d.t.Fatalf("there is no page %q", title)
 	}

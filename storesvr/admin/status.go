@@ -131,6 +131,7 @@ func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 	}
 	r.DiskFreeBytes, r.DiskReserveBytes = o.moves.Disk()
 	r.CertExpiryMs, r.CaExpiryMs = o.cfg.Certs.ExpiryMillis()
+	r.WaitsForBucket = o.leader.Waits()
 	r.CertRefused = o.cfg.Certs.Refused()
 	if ago, ok := o.leader.SinceRedirect(); ok {
 		r.RedirectedMsAgo = uint64(max(ago.Milliseconds(), 1))

@@ -106,11 +106,9 @@ func (t *term) closed(reason string) error {
 
 // closedText explains why a Set is closed and what the operator should do.
 func closedText(reason string) string {
-	advice := "load the newest backup with seqctl restore or, if the stores' data is newer, " +
-		"run seqctl reopen, which advances all counters past what may have been issued"
-	if status.NeedsRestore(reason) {
-		// The Set has no data, so suggest only restoring a backup, not reopening the Set.
-		advice = "load the newest backup with seqctl restore, which also opens the Set"
+	advice := status.RecoverRemedy + "; " + status.CountersAdvice
+	if !status.NeedsRestore(reason) { // Otherwise the Set has no data, or a newer backup exists.
+		advice += "; if no backup is newer than the stores' data, run seqctl reopen, which advances all counters past what may have been issued"
 	}
 	if status.HasStaleRanges(reason) {
 		advice = status.StaleRangesRemedy

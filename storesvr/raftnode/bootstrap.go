@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 
@@ -123,7 +124,7 @@ func (h *host) awaitBootstrap() {
 		if round >= pollsBeforeWarning && why != told {
 			told = why
 			h.log.Warn("the Set is not bootstrapped from this empty directory", zap.String("why", why),
-				zap.String("remedy", `if no leader is elected because most of the stores lost their disks: put the last disks back, or follow "Two of three stores are lost" in docs/operate/recovery.md`))
+				zap.String("remedy", "if no leader is elected because most of the stores lost their disks: put the last disks back, or follow "+status.QuorumRunbook))
 		}
 		if !h.pause(bootstrapPollInterval) {
 			return

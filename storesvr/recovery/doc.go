@@ -5,15 +5,48 @@
 // [Plan] or a refusal that names the next step. It has three rules:
 //
 //   - Identity: another cluster's copy is never chosen in silence, and supplies no users or settings
-//     unless the operator has named it.
+//     unless the operator has named it. If it has the same cluster name, it supplies counters for the spaces
+//     whose names both clusters have. Users and settings come from the copy that is furthest in the
+//     cluster's history, which need not have the latest date.
 //   - Maximum: no counter ends below any visible copy of its cluster. A later copy need not be a higher
 //     one, so a copy is left out only if others continue it.
 //   - Coverage: a key range opens only if a loaded copy has owned it, whichever Set wrote that copy.
-//     A copy owns nothing of a space that it has dropped; see dropped.go.
+//     A copy owns nothing of a space that was added after it, or that it has dropped; see dropped.go.
 //
 // [Survey] reads the heads. [Prepare] decides, reads the plan's copies in full, and decides again if one
 // is damaged. It also matches their spaces, by name, with those of the target.
 // A restore then replays them into a cluster, and a recovery combines them with [Merge].
+//
+// # Targets
+//
+// A verification has no target, so it makes a plan for each cluster name in a folder, and fails if any of them
+// fails. A folder with a backup of the first Set must cover all Sets. Any other folder can restore only its own
+// Sets, into their running cluster, so the verification checks those and warns that the others are missing.
+//
+// While another Set is closed, a restore leaves an open Set as it is, unless a backup shows that the open Set may
+// have lost numbers. To change an open Set, it needs --close or --merge.
+//
+// The clocks may be wrong by 10 s. A backup that is dated within 10 s after a restore into an open cluster is
+// therefore treated as if it predated that restore, and a later restore of it can add that margin again.
+//
+// # Files of counters
+//
+// A [Table] replaces the margin of one space. Its file must not be older than the data, or than a restore of the
+// same Set in the journal, so one file can serve each lost Set once. An interrupted recovery can be repeated with
+// the same file. So can a finished one from the node's own data, while the node is its Set's only member and the
+// file's keys are unused. No row may exceed what its key would get with the margin, because a later recovery from
+// the same backup relies on that margin.
+//
+// In an ordinary space, a backup does not show how much of a reserved range a key has used. A key with
+// a reserved range therefore counts as absent if the file lacks it. Once the space has continued from a file, such
+// a key also counts as behind if the data is later than the file at all. If only backups are left, every key in
+// them then counts as behind.
+//
+// The Set remembers that the space is exempt from all margins so far. The margin of an earlier recovery without a
+// file disappears only for the keys to which the stores have not added it yet. They add it when a key is first
+// used, and in an ordinary space they can add it to an idle key too. Such a key continues above that margin,
+// although the plan says "without a margin". Keys cannot migrate from a Set with a margin to an exempt one, because
+// the unused ones would start lower; seqctl set balance names such migrations, makes the others, and fails.
 //
 // # Example
 //

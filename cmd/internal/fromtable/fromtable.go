@@ -16,6 +16,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/counters"
+	"github.com/seqsvr/seqsvr/internal/brief"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -97,6 +99,20 @@ func (f *Files) Spaces() (names []string) {
 		names = append(names, file.space)
 	}
 	return names
+}
+
+// Offer names the spaces that are about to get a margin although they could continue from a file.
+func (f *Files) Offer(out io.Writer, settings *state.Meta) {
+	var names []string
+	for _, space := range settings.Spaces() {
+		if !f.Has(space.Name) && CheckSpace(space, settings) == nil {
+			names = append(names, space.Name)
+		}
+	}
+	if len(names) > 0 {
+		fmt.Fprintf(out, "the margin applies to %s: %s: see %s\n", brief.Names(names), status.CountersAdvice,
+			`"Continue from the message table" in docs/operate/recovery.md`)
+	}
 }
 
 // Has reports whether a space has a file.

@@ -178,8 +178,24 @@ func TestAdviceOfBootstrapWithoutData(t *testing.T) {
 		"RecoverFromTheBackups": func(n *network) {
 			n.save("backups/own.seqbackup", lostSet(), 0)
 			node := &process{s: n.shell, line: plain(1, "n1", "--backup-dir backups")}
-			n.advice("timeout 60 "+node.line, "if the data is lost, use seqsvr recover")
-			n.run(recoverLine(node, "--backup "+n.advice(recoverLine(node, ""), `with --backup, such as (\S+)`)))
+			n.advice("timeout 60 "+node.line, "if the data is lost, run seqsvr recover --backup")
+			n.run(recoverLine(node, n.advice(recoverLine(node, ""), `as in (--backup \S+)`)))
+			awaitReady(n.startOnly(node.line))
+			n.expectAbove(issued, 1)
+		},
+		"RecoverADamagedNode": func(n *network) {
+			node := n.serve(`--data "my data"`)
+			n.run(fmt.Sprint(ctlAt(1), "advance 7 --to ", issued))
+			n.eventually("seqctl verify 'my data/backups' | grep ' 1 keys'")
+			stop(node)
+			n.run("dd if=/dev/zero of='my data/state.db' bs=4096 count=4 conv=notrunc")
+			n.advice("timeout 60 "+node.line, "use seqsvr recover")
+			refusal := n.advice(recoverLine(node, ""), ".*my data/state.db is corrupt.*")
+			if strings.Contains(refusal, "seqsvr recover") {
+				n.Errorf("recover advises itself: %s", refusal)
+			}
+			flags := strings.ReplaceAll(n.find(refusal, "as in (--backup '.*' --exclude '.*')"), "'", `"`) // The line is in single quotes.
+			n.run(recoverLine(node, flags), "the margin applies to uid: ", "--counters continues conversations exactly")
 			awaitReady(n.startOnly(node.line))
 			n.expectAbove(issued, 1)
 		},

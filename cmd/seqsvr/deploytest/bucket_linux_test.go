@@ -134,7 +134,15 @@ func TestUnreachableBucketDelaysOnlyARestartOfAllStores(t *testing.T) {
 		p.start()
 	}
 	c.eventually("curl -s http://" + strings.Join(c.http, "/readyz http://") + "/readyz | grep 'all stores have restarted.*without backup_url'")
-	c.run("! " + c.ctl + "--timeout 2s alloc 7")
+	waits := c.ctl + "--timeout 5s status | grep 'Set s1 waits for its bucket'"
+	c.eventually(waits)
+	c.fails(c.ctl+"--timeout 2s alloc 7", "waits for its bucket")
+	c.run("! " + c.ctl + "--timeout 5s status | grep -E 'seqsvr recover|backups fail'")
+	stop(c.nodes...) // The remedy may need a stop, which has nothing to release.
+	for _, p := range c.nodes {
+		p.start()
+	}
+	c.eventually(waits)
 	outage.Store(false)
 	last = c.allocAbove(last)
 

@@ -80,7 +80,7 @@ func TestNodeThatLostItsDataWaitsForARestore(t *testing.T) {
 		n.eventually("ls 10.0.0.1/lib/seqsvr/backups/*.seqbackup")
 		stop(n.nodes[0])
 		n.run("rm -r 10.0.0.1/lib/seqsvr/n1")
-		n.fails("timeout 60 "+n.nodes[0].line, "start with found_closed and run seqctl restore")
+		n.fails("timeout 60 "+n.nodes[0].line, "run seqsvr recover --backup")
 		n.run("echo 'found_closed: true' >> cluster/n1/seqsvr.yaml")
 		n.nodes[0].start()
 		n.eventually(on("10.0.0.1", "seqsvr health --config cluster/n1/seqsvr.yaml") + " 2>&1 | grep 'seqctl restore'")

@@ -1,6 +1,7 @@
 package deploytest_test
 
 import (
+	"time"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -102,6 +103,53 @@ func TestRecoveryUsesANewerBackupInItsBackupDir(t *testing.T) {
 		node.kill()
 		n.run("rm -r 10.0.0.1/lib/data; cp -a image 10.0.0.1/lib/data; truncate -s -10 10.0.0.1/lib/backups/*.seqbackup")
 		n.fails(recoverLine(node, ""), "manual.seqbackup may have newer data, but cannot be read")
+	})
+}
+
+// The applications start beside the empty Set, which must not bind them to its cluster ID.
+func TestRecoveryAfterAnEmptyRestartOutlastsTheEmptyNodesAndKeepsTheirClients(t *testing.T) {
+	isolated(t, func(n *network) {
+		n.startPlain("")
+		last := n.expectAbove(0, 1)
+		n.run(plainCtl + "backup saved.seqbackup")
+		for _, node := range n.nodes {
+			node.kill()
+		}
+		n.run("rm -r 10.0.0.[123]/lib/* 10.0.0.[123]/shm/*")
+		for _, node := range n.nodes {
+			node.start()
+		}
+		n.eventually(ctlAt(1) + "status | grep 'seqsvr recover --backup'")
+		app := n.dial("10.0.0.1:7100")
+		const namesCluster = "curl -sfi 10.0.0.1:7180/v1/routes > reply && grep -qi ^Seqsvr-Cluster-Id reply"
+		n.eventually("curl -sf 10.0.0.1:7180/v1/routes")
+		n.run("! { " + namesCluster + "; }")
+		n.fails(recoverLine(n.nodes[0], "--backup saved.seqbackup"), "stop this node")
+		for _, node := range n.nodes {
+			node.kill()
+		}
+
+		n.run(recoverLine(n.nodes[0], "--backup saved.seqbackup"))
+		n.run("! find 10.0.0.1/lib -name routes -not -path '*before-recovery*' | grep .")
+		startAll(n.nodes[0])
+		n.run(namesCluster)
+		n.await("the application to get a number", func() bool {
+			r, err := app.Alloc(n.Context(), client.UID(7))
+			if err == nil && r.First <= last {
+				n.Fatalf("%d follows %d", r.First, last)
+			}
+			return err == nil
+		})
+
+		// The other nodes still have the data of the empty Set. Without the recovered node in their settings,
+		// they stay up for as long as it takes that node to poll them.
+		for i := 2; i <= 3; i++ {
+			n.startOnly(plain(i, fmt.Sprint("n", i), "--join 10.0.0.2,10.0.0.3"))
+		}
+		n.eventually(ctlAt(2) + "status | grep 'is closed'")
+		for began := time.Now(); time.Since(began) < 7*time.Second; time.Sleep(time.Second) {
+			last = n.expectAbove(last, 1)
+		}
 	})
 }
 

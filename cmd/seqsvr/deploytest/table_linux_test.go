@@ -146,7 +146,7 @@ func TestChatContinuesFromItsMessageTableAfterAllStoresAreLost(t *testing.T) {
 		c.stop()
 		runbook := n.blocksOf("recovery", tableHeading)
 		n.run(n.exportLine("PostgreSQL"))
-		n.follow(runbook[1:2])
+		n.follow([]string{strings.Replace(runbook[1], "--counters", "--backup backups --counters", 1)})
 		// This writer took its number before the disaster, and commits after the export.
 		n.run(`psql chat -c "INSERT INTO messages VALUES ('007', 8, 8, 0, 'm7', 'm7')"`)
 		c.sent["007"] = append(c.sent["007"], "m7")

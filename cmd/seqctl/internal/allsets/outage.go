@@ -152,6 +152,8 @@ func lostQuorum(sets []*seqpb.SetStatus) string {
 		case i < 0 || len(set.Stores) == 0: // Without stores to ask, nothing is known.
 		case problems[i].Kind == health.NoQuorum:
 			causes = append(causes, problems[i].What+": "+quorumRemedy)
+		case problems[i].Node != "": // That store says why it does not lead.
+			causes = append(causes, problems[i].What+". "+problems[i].Why)
 		default:
 			causes = append(causes, problems[i].What+": try again; if this lasts, its stores cannot form a quorum: check their logs and ports, or follow "+status.QuorumRunbook)
 		}

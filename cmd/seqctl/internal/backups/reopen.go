@@ -39,7 +39,7 @@ func ReopenCommand(a *app.App) *cobra.Command {
 
 A Set closes itself when it detects that its stores run on stale data. With --age, the
 margin is estimated as for seqctl restore, and increased if surviving AllocSvrs saw more
-growth; --margin sets it directly. Use seqctl restore instead if there is a newer backup.
+growth; --margin sets it directly. If there is a newer backup, recover from it instead.
 
 A Set that waits for a restore has no data, so --age is refused. If no backup exists,
 import your counters and open it with --margin.
@@ -68,7 +68,7 @@ start at 1. It refuses if the Set has counters, or if its leader finds backups.`
 	return c
 }
 
-// openAsNew succeeds for a cluster that is open already, so that a job can repeat it.
+// openAsNew succeeds for a cluster that is open already, so that it can be repeated.
 func openAsNew(a *app.App, c *cobra.Command, yes bool) error {
 	list, err := operations.AllSets(c.Context(), a)
 	if err != nil {
@@ -107,16 +107,16 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 		s := &list[i]
 		names = append(names, s.Name)
 		if margin == 0 && status.HasNewerBackup(s.Closed) {
-			return fmt.Errorf("set %s: %s: nothing was opened: run seqctl restore with that file, "+
+			return fmt.Errorf("set %s: %s: nothing was opened: with that file, %s; "+
 				"or pass a --margin of at least %d that covers the growth of every key",
-				s.Name, s.Closed, growth.Margin(peakRate(list), age))
+				s.Name, s.Closed, status.RecoverRemedy, growth.Margin(peakRate(list), age))
 		}
 		if !status.AwaitsRestore(s.Closed) {
 			continue
 		}
 		if margin == 0 {
 			return fmt.Errorf("set %s was bootstrapped empty and has no data that --age could refer to: nothing was opened: "+
-				"run seqctl restore FILE or, without a backup, pass a --margin above every number ever issued", s.Name)
+				"%s; without a backup, pass a --margin above every number ever issued", s.Name, status.RecoverRemedy)
 		}
 		empty = append(empty, fmt.Sprintf("warning: set %s was bootstrapped empty: keys that were not restored or imported continue at %d", s.Name, margin+1))
 	}
@@ -129,6 +129,7 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 		assumed = recovery.MarginEstimate(peakRate(list), age).Override(recovery.MarginFlag(margin))
 	}
 	assumed.Announce(a.Err, "the stores' data was current")
+	fmt.Fprintln(a.Err, "consider seqsvr recover instead: "+status.CountersAdvice)
 	fmt.Fprintln(a.Err, "assuming no restore or reopen since then; otherwise numbers and IDs can repeat: "+
 		"before writers return, take a backup and restore it with --close, once for each")
 	if err := a.Confirm(c, yes, fmt.Sprintf("open %s with every counter %d numbers higher; the skipped numbers are declared as a gap", brief.Names(names), assumed.Margin)); err != nil {

@@ -181,6 +181,9 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	}
 	r.assumed.Announce(r.Err, "the backup of "+r.made.Format(time.RFC3339))
 	r.announceEarlier()
+	if r.reopens() {
+		r.counters.Offer(r.Err, r.settings())
+	}
 	if err := r.compareTables(ctx, table); err != nil {
 		return err
 	}

@@ -104,7 +104,7 @@ const oneOfTwentyLost = `{
 		Object.assign(s.sets[11], {served: false, facts: {}, stores: [{id: "10.100.200.12:7110", role: "follower", silent: true}]});
 		s.advice.push({bad: true, set: "s12", what: "Set s12 has no quorum: 1 of 1 stores are unreachable (10.100.200.12:7110)",
 			why: "Its keys are not served once the leases expire. Start the stores; service resumes when a majority is up. " +
-				"If their data is gone, use seqsvr recover as in \"Two of three stores are lost\" in docs/operate/recovery.md.",
+				"If their data is gone, use seqsvr recover as in \"Recover lost data\" in docs/operate/recovery.md.",
 			command: "systemctl start seqsvr # or seqsvr run --config seqsvr.yaml; with separate tiers: storesvr"});
 		return Response.json(s);
 	};

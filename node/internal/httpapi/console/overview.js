@@ -94,7 +94,7 @@ function paintRefusal() {
 
 const notReady = refusal => ({
   bad: true, what: refusal.message, command: "seqctl status",
-  why: `If this lasts, its Set has no quorum. Start all initial nodes of a new cluster, or else a majority of the stores. If their data is gone, follow "Two of three stores are lost" in docs/operate/recovery.md.`,
+  why: `If this lasts, its Set has no quorum. Start all initial nodes of a new cluster, or else a majority of the stores. If their data is gone, follow "Recover lost data" in docs/operate/recovery.md.`,
 });
 
 // paintSets lets the browser answer the user in between, since there may be a hundred Sets.
