@@ -121,6 +121,30 @@ func TestStatusReportsFailingBackupsAndDeletedDataOnEveryStore(t *testing.T) {
 	})
 }
 
+func TestOldBackupsGiveWayOnAFullDisk(t *testing.T) {
+	isolated(t, func(n *network) {
+		n.run("mount -t tmpfs -o size=64m none 10.0.0.1/lib")
+		n.Cleanup(func() { n.must(syscall.Unmount(n.dir+"/10.0.0.1/lib", syscall.MNT_DETACH)) })
+		node := n.serve("")
+		const backups = "10.0.0.1/lib/data/backups/"
+		// Only the head of a backup shows whose it is, so the padding makes a large old one.
+		const fill = `newest=$(ls ` + backups + `*.seqbackup | tail -n 1); old=` + backups + `s1-n1-20200101T000000Z.seqbackup
+			{ cat $newest; head -c 24M /dev/zero; } > padded; cp padded $old; ! cat /dev/zero >> 10.0.0.1/lib/filler`
+		const onlyNewIsLeft = "ls " + backups + "*.seqbackup && ! ls " + backups + "*-2020*"
+		n.eventually(onlyNewIsLeft)
+		n.run(fill)
+		n.eventually(onlyNewIsLeft)
+		n.expectNext(1)
+
+		// A node that cannot even start makes room too.
+		stop(node)
+		n.run("rm 10.0.0.1/lib/filler;" + fill)
+		awaitReady(node.start())
+		n.eventually(onlyNewIsLeft)
+		n.expectNext(2)
+	})
+}
+
 func TestNodesRecoverFromFullDisksWithoutWaitingForTheStopTimeout(t *testing.T) {
 	isolated(t, func(n *network) {
 		n.run("for h in 1 2 3; do mount -t tmpfs -o size=48m none 10.0.0.$h/lib; done")
