@@ -45,7 +45,7 @@ func newTwoSets(t *testing.T) twoSets {
 	for name, f := range s {
 		other := map[string]string{"s1": "s2", "s2": "s1"}[name]
 		f.change(func() {
-			f.Set, f.Map = name, m
+			f.Set, f.Map, f.Stores = name, m, []string{"store-" + name + ":1"}
 			f.add("store-" + name + ":1").Session = 0
 			f.Others = []*router.SetRoutes{{Name: other, Stores: []string{"store-" + other + ":1"}}}
 			f.Push()

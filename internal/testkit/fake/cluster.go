@@ -30,6 +30,8 @@ type Cluster struct {
 	Set    string
 	Map    sets.Map
 	Others []*router.SetRoutes
+	// Stores has the addresses of this Set's stores.
+	Stores []string
 	// Spaces must be covered by Map.
 	Spaces []terms.Space
 	// Version is the version of the Set's routes, and Sections holds each section's owner.
@@ -121,7 +123,7 @@ func (c *Cluster) Push() { c.hub.Replace(c.table()) }
 func (c *Cluster) Close() { c.hub.Close() }
 
 func (c *Cluster) table() *router.Table {
-	r := &router.SetRoutes{Name: c.Set, Version: c.Version, Restores: c.Restores, Sections: append([]router.Section(nil), c.Sections...)}
+	r := &router.SetRoutes{Name: c.Set, Version: c.Version, Restores: c.Restores, Stores: c.Stores, Sections: append([]router.Section(nil), c.Sections...)}
 	for _, n := range c.Nodes {
 		if n.Session != 0 {
 			r.Nodes = append(r.Nodes, router.Node{Session: n.Session, ID: n.ID, Addr: n.Addr})
