@@ -109,7 +109,7 @@ func partNames() (names []string) {
 	for _, p := range parts {
 		names = append(names, p.name)
 	}
-	return append(names, sdksPart)
+	return append(names, protocolsPart, sdksPart)
 }
 
 func publishCommand() *cobra.Command {
@@ -123,7 +123,7 @@ READMEs' tables. Run it as root in the repository, on an idle machine.
 Each system's result is saved at once, and another run measures only what is
 missing or outdated. If seqsvr is measured again in a part, so are its alternatives.
 Nothing is published until all parts are complete, and from one machine and one build.
-Only the parts push, surge, fleet and messages may each be from another.`,
+Only the parts push, surge, fleet, messages, protocols and sdks may each be from another.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.check(); err != nil {
@@ -242,7 +242,10 @@ func (o *publishOptions) measure(ctx context.Context, name string, progress io.W
 		return err
 	}
 	here := thisMachine(built.Versions[0])
-	if name == sdksPart {
+	switch name {
+	case protocolsPart:
+		return o.measureProtocols(ctx, here, progress)
+	case sdksPart:
 		return o.measureSDKs(ctx, here, progress)
 	}
 	p := parts[slices.Index(partNames(), name)]
@@ -314,13 +317,9 @@ func (o *publishOptions) measureSDKs(ctx context.Context, here origin, progress 
 	if err != nil {
 		return err
 	}
-	cmd := gentleCommand(ctx, script, strconv.Itoa(sdksRounds))
-	if o.bin != "" {
-		bin, err := filepath.Abs(o.bin)
-		if err != nil {
-			return err
-		}
-		cmd.Env = append(cmd.Environ(), "SEQSVR_BIN="+bin)
+	cmd, err := o.commandWithBinaries(ctx, script, strconv.Itoa(sdksRounds))
+	if err != nil {
+		return err
 	}
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = io.MultiWriter(&output, progress), progress
@@ -328,6 +327,17 @@ func (o *publishOptions) measureSDKs(ctx context.Context, here origin, progress 
 		return err
 	}
 	return saveSDKs(o.out, output.String(), here.Version, sdksRounds)
+}
+
+// commandWithBinaries returns a command whose tests run the binaries that are being measured.
+func (o *publishOptions) commandWithBinaries(ctx context.Context, program string, args ...string) (*exec.Cmd, error) {
+	cmd := gentleCommand(ctx, program, args...)
+	if o.bin == "" {
+		return cmd, nil
+	}
+	bin, err := filepath.Abs(o.bin)
+	cmd.Env = append(cmd.Environ(), "SEQSVR_BIN="+bin)
+	return cmd, err
 }
 
 // gentleCommand returns a command that can stop its servers and remove their data when ctx ends.

@@ -15,6 +15,7 @@ import (
 // figures holds the results of all parts. The templates read its exported fields and methods.
 type figures struct {
 	Messages, Inboxes, Conversations, Kills, Short, Cloud, Push, Surge, Fleet *results
+	Protocols                                                                 callCosts
 	SDKs                                                                      sdkResults
 }
 
@@ -105,7 +106,11 @@ func (o *publishOptions) loadResult(p part, name string, want origin) (*results,
 
 // loadFigures reads the results of all parts.
 func (o *publishOptions) loadFigures() (*figures, error) {
-	f := &figures{}
+	costs, err := readCallCosts(filepath.Join(o.out, protocolsFile))
+	if err != nil {
+		return nil, err
+	}
+	f := &figures{Protocols: costs}
 	if err := readJSON(filepath.Join(o.out, sdksFile), &f.SDKs); err != nil {
 		return nil, err
 	}

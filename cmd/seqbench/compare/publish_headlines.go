@@ -20,7 +20,7 @@ func productOf(s *systemResults) headline {
 	case s.Name == "counter-row":
 		return headline{"counter row", "计数行"}
 	case s.Name == "counter-shared":
-		return headline{"shared statements", "合并语句"}
+		return headline{"batched counter rows", "批量更新的计数行"}
 	case strings.HasPrefix(s.Name, "redis"):
 		return headline{"Redis", "Redis"}
 	}
@@ -48,27 +48,22 @@ func (f *figures) Headlines() map[string]headline {
 	rate := func(workload string) func(*systemResults) string {
 		return func(s *systemResults) string { return measured(s.Medians[workload].PerSecond) }
 	}
-	stored := func(a application, l messageLoad) headline {
-		return f.Messages.headlineOf(rate(messageCase(a, l)), "seqsvr-log", "counter-row", "counter-shared")
-	}
-	latency := func(s *systemResults) string {
-		median := s.pacedLatency("chat-ids-paced", p50Of)
-		if median == fellBehind || median == notMeasured {
-			return median
+	tail := func(s *systemResults) string {
+		latency := s.pacedLatency("users-paced", p999Of)
+		if latency == fellBehind || latency == notMeasured {
+			return latency
 		}
-		return median + " ms"
+		return latency + " ms"
 	}
-	undeclared := func(s *systemResults) string { return commas(s.killTotals().Undeclared) }
+	steady := func(s *systemResults) string { return measured(s.steadyRuns()[withIDs].FullRate) }
 	outage := func(s *systemResults) string { return seconds(s.outage()) }
 	return map[string]headline{
-		"StoredChatMany": stored(manyServers, chatLoad),
-		"StoredChat":     stored(fewServers, chatLoad),
-		"StoredBusy":     stored(fewServers, busyLoad),
-		"StoredQuiet":    stored(fewServers, quietLoad),
-		"Undeclared":     f.Kills.headlineOf(undeclared, "seqsvr-exact", "redis-wait", "etcd"),
-		"ExactFleet":     f.Fleet.headlineOf(rate("users-ids"), "seqsvr-exact", "redis-wait"),
-		"Latency":        f.Cloud.headlineOf(latency, "seqsvr-exact", "redis-wait"),
-		"Outage":         f.Kills.headlineOf(outage, "seqsvr-exact", "redis-wait", "etcd"),
+		"Inboxes":       f.Inboxes.headlineOf(rate("users"), "seqsvr", "redis-wait"),
+		"InboxTail":     f.Inboxes.headlineOf(tail, "seqsvr", "redis-wait"),
+		"InboxFleet":    f.Fleet.headlineOf(rate("users"), "seqsvr", "redis-wait"),
+		"Conversations": f.Conversations.headlineOf(steady, "seqsvr-exact", "redis-wait"),
+		"Stored":        f.Messages.headlineOf(rate(messageCase(fewServers, chatLoad)), "seqsvr-log", "counter-row", "counter-shared"),
+		"Outage":        f.Kills.headlineOf(outage, "seqsvr-exact", "redis-wait", "etcd"),
 	}
 }
 

@@ -13,7 +13,6 @@ import (
 
 const (
 	pagePath  = "docs/reference/performance.md"
-	chartPath = "docs/reference/comparison.svg"
 	lossPath  = "docs/reference/loss.svg"
 	surgePath = "docs/reference/surge.svg"
 )
@@ -29,10 +28,10 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 
 type renderedFile struct{ path, text string }
 
-// render returns the page, the chart, and the repository's READMEs with new performance sections.
+// render returns the page, its charts, and the repository's READMEs with new performance sections.
 func (f *figures) render(repository fs.FS) ([]renderedFile, error) {
 	files := []renderedFile{
-		{chartPath, f.Short.plot()}, {lossPath, f.Inboxes.lossPlot()}, {surgePath, f.Surge.surgePlot()},
+		{lossPath, f.Inboxes.lossPlot()}, {surgePath, f.Surge.surgePlot()},
 	}
 	for _, page := range []struct{ path, template, section string }{
 		{pagePath, "performance.tmpl", ""},
@@ -99,17 +98,17 @@ func (s *systemResults) pacedLatency(workload string, field func(sample) float64
 
 // InboxTable is the table of a users workload and its paced form.
 func (f *figures) InboxTable(workload string) string {
-	columns := []string{"Highest rate", "Range of the rounds", "p50 (ms)", "p99 (ms)"}
+	columns := []string{"Highest rate", "p50 (ms)", "p99 (ms)", "p99.9 (ms)"}
 	return f.Inboxes.table(columns, func(s *systemResults) []string {
 		if len(s.Samples[workload]) == 0 {
 			return nil
 		}
-		rate, paced := spreadOf(s.Samples[workload], rateOf), workload+"-paced"
-		return []string{measured(rate.median), figure(rate.low) + "–" + figure(rate.high), s.pacedLatency(paced, p50Of), s.pacedLatency(paced, p99Of)}
+		paced := workload + "-paced"
+		return []string{measured(s.Medians[workload].PerSecond), s.pacedLatency(paced, p50Of), s.pacedLatency(paced, p99Of), s.pacedLatency(paced, p999Of)}
 	})
 }
 
-// InboxOperations is the resident space's store operations per number.
+// InboxOperations is the store operations per number.
 func (f *figures) InboxOperations() string {
 	operations := f.Inboxes.system("seqsvr").Medians["users-paced"].StoreOperations
 	if operations == nil {
@@ -172,13 +171,9 @@ func (f *figures) SDKTable() string {
 	})
 }
 
-// OtherVersions lists the programs of the parts messages, push, surge and fleet.
-func (f *figures) OtherVersions() string {
-	return strings.Join(versionsOf(slices.Concat(f.Messages.Systems, f.Push.Systems, f.Surge.Systems, f.Fleet.Systems)), "\n")
-}
-
-// Versions lists the programs of the remaining parts.
+// Versions lists the alternatives' programs. The saved results also name seqsvr's builds.
 func (f *figures) Versions() string {
-	all := slices.Concat(f.Inboxes.Systems, f.Conversations.Systems, f.Kills.Systems, f.Cloud.Systems, f.Short.Systems)
-	return strings.Join(versionsOf(all), "\n")
+	all := slices.Concat(f.Inboxes.Systems, f.Conversations.Systems, f.Kills.Systems, f.Cloud.Systems, f.Short.Systems,
+		f.Messages.Systems, f.Push.Systems, f.Surge.Systems, f.Fleet.Systems)
+	return strings.Join(slices.DeleteFunc(versionsOf(all), func(line string) bool { return strings.HasPrefix(line, "seq") }), "\n")
 }

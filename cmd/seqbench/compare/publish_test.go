@@ -16,6 +16,12 @@ import (
 
 const sdkOutput = "| SDK | Numbers per second |\n|---|--:|\n| go | 15249 |\nPASS\n"
 
+const protocolsOutput = `BenchmarkCallCost/processors=1/space=uid/keys=1/via=grpc/op=alloc-2 3909 90000 ns/op 0 commits/op 54.62 server-µs/op
+BenchmarkCallCost/processors=2/space=uid/keys=1/via=http/op=alloc-2 3909 90000 ns/op 0 commits/op 70.00 server-µs/op
+BenchmarkCallCost/processors=1/space=uid/keys=1000/via=sdk/op=diff-2 146 90000 ns/op 0 commits/op 1576 server-µs/op
+BenchmarkRedisCost/appendonly=no-2 3909 90000 ns/op 11.00 server-µs/op
+`
+
 // optionsOf parses a part's flags as the comparison does.
 func optionsOf(t *testing.T, p part, system string, trial bool) *options {
 	t.Helper()
@@ -47,6 +53,9 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 	})
 	if err == nil {
 		err = saveSDKs(filepath.Join(root, "dist"), sdkOutput, "seqsvr 0", 3) // The SDKs may be measured with another build.
+	}
+	if err == nil {
+		err = writeFile(filepath.Join(root, "dist", protocolsFile), protocolsOutput)
 	}
 	rates := map[string]float64{"redis": 9000, "redis-wait": 8000, "postgres": 7000, "seqsvr": 6000, "seqsvr-exact": 5000}
 	maps.Copy(rates, map[string]float64{"counter-shared": 4400, "seqsvr-log": 3300, "counter-row": 2200})
@@ -126,16 +135,17 @@ func TestPublishedHeadlinesCompareWithThePeerThatDoesTheSameWork(t *testing.T) {
 		first = contents(t, root, "README.md")
 	}
 	headlines := []string{
-		"| 0 | Redis 4<br>etcd 0 |", "| 5,000 | Redis 8,000 |", "| 1.8 ms | Redis 1.1 ms |", "| 0.50 s | Redis 3.00 s<br>etcd 1.50 s |",
+		"| 6,000 | Redis 8,000 |", "| 5,000 | Redis 8,000 |", "| 3.0 ms | Redis 3.0 ms |", "| 0.50 s | Redis 3.00 s<br>etcd 1.50 s |",
 	}
 	for path, own := range map[string][]string{
-		"README.md": append(headlines, "# Top\n\n## Performance\n\n| Measurement", "| 3,300 | counter row 2,200<br>shared statements 4,400 |",
-			"repeated numbers.\n\n## Limits\n"),
-		"docs/README.zh-CN.md":     append(headlines, "| 3,300 | 计数行 2,200<br>合并语句 4,400 |", "更合适。\n\n## 限制\n"),
+		"README.md": append(headlines, "# Top\n\n## Performance\n\n| Measurement", "| 3,300 | counter row 2,200<br>batched counter rows 4,400 |",
+			"often faster.\n\n## Limits\n"),
+		"docs/README.zh-CN.md":     append(headlines, "| 3,300 | 计数行 2,200<br>批量更新的计数行 4,400 |", "也更快。\n\n## 限制\n"),
 		"dist/surge/comparison.md": {"| seqsvr, exact space | 5,000 | 1,250 |"},
 		surgePath:                  {"WAIT: 100% is 8,000 a second"},
 		pagePath: {
-			"WAIT | 8,000 | 8,000–8,000 | 1.1 | 2.0 |", "| PostgreSQL, 1 standby | fell behind |", "WAIT, without IDs | 16,000 |",
+			"| Inboxes | – | – | 54.6 | – | 11.0 |", "| `Diff`, inboxes | 1,580 | – |",
+			"WAIT | 8,000 | 1.1 | 2.0 | 3.0 |", "| PostgreSQL, 1 standby | fell behind |", "WAIT, without IDs | 16,000 |",
 			"| Fan-outs, 32 servers | 3,300 | 1,000 | 2,200 | 4,400 |", "| A lone writer | 5.0 (7.0) |", "4 servers | 30.0 (90.0) |",
 			"| 2 | 3 | 5 | 4 | 3.00 s", "| Go | 15,200 |\n\n", "| seqsvr, exact space | 6.0 | 6.4 | 50.0 | 5.0 | 2.0 | 300 |",
 		},
@@ -147,12 +157,11 @@ func TestPublishedHeadlinesCompareWithThePeerThatDoesTheSameWork(t *testing.T) {
 			}
 		}
 	}
-	if chart := contents(t, root, chartPath); !strings.Contains(chart, ">9,000<") {
+	if chart := contents(t, root, "dist/short/comparison.svg"); !strings.Contains(chart, ">9,000<") {
 		t.Errorf("the chart lacks a rate:\n%s", chart)
 	}
 }
 
-// Scripts written for 0.6.0 read these files.
 func TestEachPartHasAReportInTheDefaultDirectory(t *testing.T) {
 	root := measuredRepository(t, func(string, *results) {})
 	if err := os.CopyFS(filepath.Join(root, resultsPath), os.DirFS("results")); err != nil {

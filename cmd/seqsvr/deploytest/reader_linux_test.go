@@ -60,22 +60,19 @@ func (n *network) followReadme() {
 	dev := n.find(readme.next(), `go run \./cmd/(seqsvr [^#]+)`)
 	call, reply, _ := strings.Cut(strings.TrimPrefix(readme.next(), "$ "), "\n")
 	n.run("mount -t tmpfs none /dev/shm")
-	for _, line := range []string{dev, n.find(readme.text, "(seqsvr run --data [^`]+)`")} {
+	for _, line := range []string{dev, n.find(n.openPage("docs/operate/deployment.md").text, "(seqsvr run --data [^`]+)`")} {
 		server := n.start(line)
 		awaitReady(server)
 		n.run(call, reply)
 		stop(server)
 	}
 
-	// start runs each node's create command.
-	deploy := strings.SplitN(regexp.MustCompile(`(?m)^seqsvr create .*\n`).ReplaceAllString(readme.next(), ""), "\n", 3)
-	n.run(deploy[0])
-	for i := 1; i <= 3; i++ {
-		line := strings.Replace(deploy[1], "/n1/", fmt.Sprintf("/n%d/", i), 1)
-		n.nodes = append(n.nodes, n.start(on(fmt.Sprint("10.0.0.", i), line)))
+	n.run(n.find(n.openPage("docs/start/first-cluster.md").text, `(?m)^(seqsvr init .*)$`))
+	for i := 1; i <= 3; i++ { // start runs each node's create command.
+		n.nodes = append(n.nodes, n.start(on(fmt.Sprint("10.0.0.", i), fmt.Sprintf("seqsvr run --config cluster/n%d/seqsvr.yaml", i))))
 	}
 	awaitReady(n.nodes...)
-	n.run(deploy[2])
+	n.run(". cluster/admin/env && seqctl status")
 }
 
 // startOldRedis starts the reader's Redis at the addresses that the pages use. Their host name exists only in

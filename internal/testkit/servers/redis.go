@@ -40,6 +40,9 @@ func StartRedis(t testing.TB, options ...string) *Redis {
 	return s
 }
 
+// PID returns the ID of the server's process.
+func (s *Redis) PID() int { return s.cmd.Process.Pid }
+
 // run starts the process, and reports whether it became ready before exiting.
 func (s *Redis) run() bool {
 	s.cmd = exec.Command("redis-server", s.args...)

@@ -25,6 +25,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -58,8 +59,8 @@ func startMeteredNode(t testing.TB, processors int) *meteredNode {
 	if out, err := exec.Command(seqsvr, append([]string{"create"}, settings...)...).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	cmd := exec.CommandContext(t.Context(), seqsvr, append([]string{"run"}, settings...)...)
-	cmd.Env, cmd.SysProcAttr = append(os.Environ(), fmt.Sprint("GOMAXPROCS=", processors)), cluster.ChildAttr()
+	cmd := exec.CommandContext(t.Context(), "taskset", append([]string{"-c", fmt.Sprint("0-", processors-1), seqsvr, "run"}, settings...)...)
+	cmd.SysProcAttr = cluster.ChildAttr()
 	testenv.Must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
 	n.pid = cmd.Process.Pid
@@ -82,9 +83,9 @@ func fetch(reply *http.Response, err error) ([]byte, error) {
 	return body, err
 }
 
-// cpu returns the time for which the node's threads have run.
-func (n *meteredNode) cpu() (sum time.Duration) {
-	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", n.pid))
+// cpuOf returns the time for which the threads of a process have run.
+func cpuOf(pid int) (sum time.Duration) {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
 	for _, file := range files {
 		text, _ := os.ReadFile(file)
 		var ran time.Duration
@@ -259,12 +260,26 @@ func benchmarkOperations(b *testing.B, n *meteredNode, callers []operations, wit
 			continue
 		}
 		b.Run("op="+operation, func(b *testing.B) {
-			commits, cpu := n.commits(b), n.cpu()
-			b.ResetTimer()
-			callConcurrently(b, callers, operation, b.N)
-			b.StopTimer()
-			b.ReportMetric(float64((n.cpu()-cpu).Microseconds())/float64(b.N), "server-µs/op")
+			commits := n.commits(b)
+			timeCalls(b, n.pid, callers, operation)
 			b.ReportMetric((n.commits(b)-commits)/float64(b.N), "commits/op")
 		})
+	}
+}
+
+func timeCalls(b *testing.B, server int, callers []operations, operation string) {
+	before := cpuOf(server)
+	b.ResetTimer()
+	callConcurrently(b, callers, operation, b.N)
+	b.StopTimer()
+	b.ReportMetric(float64((cpuOf(server)-before).Microseconds())/float64(b.N), "server-µs/op")
+}
+
+// BenchmarkRedisCost gives Redis the load of an allocation for one key. With appendonly, it syncs every write.
+func BenchmarkRedisCost(b *testing.B) {
+	for _, appendonly := range []string{"no", "yes"} {
+		redis := servers.StartRedis(b, "--appendonly", appendonly, "--appendfsync", "always")
+		callers := connectCallers(b, costCallers, 1, func(uids []uint64) operations { return connectRedis(b, &meteredNode{redis: redis.Addr}, "uid", uids) })
+		b.Run("appendonly="+appendonly, func(b *testing.B) { timeCalls(b, redis.PID(), callers, "alloc") })
 	}
 }
