@@ -59,7 +59,7 @@ func playTrace(tr *testdata.Trace, s Steps) (r traceResult) {
 	return r
 }
 
-// Run this test with -v to print the table in docs/operate/steps.md.
+// Run this test with -v to print the table in allocsvr/DESIGN.md.
 func TestAdaptiveReservationSizeBeatsFixedSizesOnChatTraffic(t *testing.T) {
 	tr := testdata.ChatTrace()
 	adaptive := func(target time.Duration) Steps {

@@ -7,7 +7,7 @@ import (
 )
 
 // lossAllowed returns the maximum count of numbers that a key may have skipped by the given time
-// (see docs/operate/steps.md). It is the sum of:
+// (see docs/start/concepts.md). It is the sum of:
 //   - for each machine loss, one reservation plus the largest request that may have been waiting;
 //   - the numbers requested by calls with unknown outcomes;
 //   - the amounts that operators added to all counters after data loss.
