@@ -124,12 +124,12 @@ func TestMigrationFromRedisAndRollbackSucceedUnderLoad(t *testing.T) {
 	// leave a gap.
 	p := startProcesses(t, ProcessOptions{Redis: true, LeaseTTL: 20 * time.Second})
 	// Each seqctl command that this test runs must appear in the cutover guide.
-	page, err := os.ReadFile("../../docs/use/cutover.md")
+	page, err := os.ReadFile("../../docs/use/replace-redis.md")
 	must(t, err)
 	seqctl := func(line string) {
 		t.Helper()
 		if !strings.Contains(string(page), "$ seqctl cutover "+line+"\n") {
-			t.Errorf("docs/use/cutover.md does not have %q", line)
+			t.Errorf("docs/use/replace-redis.md does not have %q", line)
 		}
 		c := exec.Command("sh", "-c", "seqctl cutover "+strings.ReplaceAll(line, "10.0.0.5:6379", old.Addr))
 		c.Env = append(os.Environ(), "PATH="+p.opts.Bin+":"+os.Getenv("PATH"), "SEQ_SERVER="+strings.Join(p.Addrs(), ","))

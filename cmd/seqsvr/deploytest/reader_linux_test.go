@@ -111,6 +111,11 @@ func (n *network) followReplaceRedis() {
 	n.run(redisAsApp+"INCR order:north", "701")
 	n.expectName("chat", "order:north", 702)
 	n.run(n.find(p.text, "`(seqctl space add [^`]+)`"))
+
+	// TestMigrationFromRedisAndRollbackSucceedUnderLoad in node/cluster runs the cutover's commands.
+	for len(p.blocks) > 0 && strings.HasPrefix(p.blocks[0][1], "$ seqctl cutover ") {
+		p.next()
+	}
 }
 
 // startOldDatabases starts the reader's SQL servers, and points their clients at them.
