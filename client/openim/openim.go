@@ -1,7 +1,7 @@
 // Package openim numbers the messages of an OpenIM server without importing OpenIM. The Sequences
 // type implements OpenIM's database.SeqConversation. It also has the methods of
 // cache.SeqConversationCache that need no OpenIM types. It must replace OpenIM's Redis cache, or
-// Redis would keep issuing the numbers. docs/use/openim.md shows the setup.
+// Redis would keep issuing the numbers. README.md shows the setup.
 //
 // A conversation's min_seq, the first number that readers may see, stays in OpenIM's own database.
 // OpenIM may lower that value, and a seqsvr counter never decreases.

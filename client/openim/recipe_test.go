@@ -16,14 +16,14 @@ import (
 )
 
 func TestOpenIMExampleInDocsMatchesTestedCode(t *testing.T) {
-	page, pageErr := os.ReadFile("../../docs/use/openim.md")
+	page, pageErr := os.ReadFile("README.md")
 	source, err := os.ReadFile("internal/numbers/numbers.go")
 	_, recipe, _ := strings.Cut(string(page), "```go\n")
 	recipe, _, _ = strings.Cut(recipe, "```")
 	recipe = strings.Replace(recipe, "\t\"github.com/openimsdk/open-im-server/v3/pkg/common/storage/database\"\n", "", 1)
 	tested := strings.Replace(string(source), "\t\"github.com/seqsvr/seqsvr/client/openim/internal/database\"\n", "", 1)
 	if recipe == "" || recipe != tested {
-		t.Errorf("docs/use/openim.md has other code than internal/numbers (%v)", errors.Join(pageErr, err))
+		t.Errorf("README.md has other code than internal/numbers (%v)", errors.Join(pageErr, err))
 	}
 }
 

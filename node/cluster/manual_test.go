@@ -69,6 +69,7 @@ func TestCommandsInDocumentationHaveValidFlags(t *testing.T) {
 	if len(pages) == 0 {
 		t.Fatalf("no pages: %v", err)
 	}
+	pages = append(pages, "../../client/openim/README.md")
 	command := regexp.MustCompile(`(?m)^seqctl ([^#|<>&;\n]+)`)
 	for _, page := range pages {
 		text, err := os.ReadFile(page)

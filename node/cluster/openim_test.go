@@ -81,9 +81,9 @@ func TestOpenIMRecoversItsCountersAndGoesBack(t *testing.T) {
 		`["si_1_2",116,4]`, `["sg_群,\"a",3,0]`, `["sg_read",8,0]`, `["sg_purged",70,71]`)
 }
 
-// openIMScript returns the first script below a heading of the manual's page.
+// openIMScript returns the first script below a heading of the adapter's README.
 func openIMScript(t *testing.T, heading string) string {
-	page, err := os.ReadFile("../../docs/use/openim.md")
+	page, err := os.ReadFile("../../client/openim/README.md")
 	must(t, err)
 	block := regexp.MustCompile("(?s)## " + heading + "\n.*?```sh\n(.*?)```").FindSubmatch(page)
 	if block == nil {
