@@ -94,14 +94,14 @@ func cutExamples(title, help string, subcommands []string) string {
 var explainedIn = map[string]string{
 	"seqctl certs renew":     "[Renew certificates](../operate/security.md#renew-certificates)",
 	"seqctl certs rotate-ca": "[Rotate the CA](../operate/security.md#rotate-the-ca)",
-	"seqctl cutover":         "[Live cutover](../use/cutover.md)",
-	"seqctl cutover start":   "[Live cutover](../use/cutover.md)",
+	"seqctl cutover":         "[Live cutover](../use/replace-redis.md#live-cutover)",
+	"seqctl cutover start":   "[Live cutover](../use/replace-redis.md#live-cutover)",
 	"seqctl reopen":          "[Recovery: exceptions and rebuilds](../operate/recovery-exceptions.md#closed-sets-and-stale-data)",
 	"seqctl restore":         "[Recovery](../operate/recovery.md) and [Backups](../operate/backups.md)",
 	"seqctl set move":        "[Scaling](../operate/scaling.md#migrate-keys-between-sets)",
 	"seqctl user add":        "[`--env`](../use/languages.md#connect-to-a-cluster)",
 	"seqctl user rotate":     "[Rotate a token](../operate/security.md#rotate-a-token)",
-	"seqctl space set": "[switches](../use/exact-spaces.md#switch-a-space), " +
+	"seqctl space set": "[switches](../start/concepts.md#switch-a-space), " +
 		"[jumps](../operate/mistakes.md#limit-jumps) and [workers](../use/ids.md#several-clusters)",
 	"seqsvr recover": "[Recovery](../operate/recovery.md#recover-lost-data). It takes the settings of `seqsvr run`",
 }
