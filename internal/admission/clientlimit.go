@@ -2,7 +2,7 @@ package admission
 
 import "time"
 
-// These are the constants of an SDK's window. docs/develop/sdk-design.md gives their reasons.
+// These are the constants of an SDK's window. sdks/DESIGN.md gives their reasons.
 const (
 	clientLeast    = 8
 	clientInitial  = 1024

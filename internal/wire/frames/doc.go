@@ -1,6 +1,6 @@
 // Package frames implements the frames protocol ("lean frames"), the binary protocol between the
 // SDK and an AllocSvr. It contains the wire format and both ends of a connection.
-// docs/reference/frames.md specifies the format for clients in other languages.
+// PROTOCOL.md specifies the format for clients in other languages.
 //
 // Client is the client end. Service is the server end, for connections that begin with Preface.
 //

@@ -10,9 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// The example in docs/reference/frames.md must match the actual bytes on the wire.
+// The example in PROTOCOL.md must match the actual bytes on the wire.
 func TestDocumentedExampleMatchesWireFormat(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/reference/frames.md")
+	page, err := os.ReadFile("PROTOCOL.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-// docs/develop/sdk-design.md gives the reasons for these constants. Times are in milliseconds.
+// sdks/DESIGN.md gives the reasons for these constants. Times are in milliseconds.
 const least = 8;
 const initial = 1024;
 const ceiling = 32_768;

@@ -1,4 +1,4 @@
-// Generated request IDs. docs/develop/sdk-design.md has their format.
+// Generated request IDs. sdks/DESIGN.md has their format.
 import { randomBytes } from "node:crypto";
 import { closeSync, openSync, readSync } from "node:fs";
 

@@ -3,7 +3,7 @@ import { Gate, type Ticket } from "./gate.js";
 import { Latency } from "./latency.js";
 import { type Answer, Limit, targetDelay } from "./limit.js";
 
-// docs/develop/sdk-design.md gives the reasons for these constants. Times are in milliseconds.
+// sdks/DESIGN.md gives the reasons for these constants. Times are in milliseconds.
 export const largeCall = 128;
 const reviewEvery = 25;
 const roomHeldFor = 500;

@@ -1,4 +1,4 @@
-"""Decides how many keys may be in flight to a Set. docs/develop/sdk-design.md gives the reasons for the constants."""
+"""Decides how many keys may be in flight to a Set. sdks/DESIGN.md gives the reasons for the constants."""
 
 import math
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""Limits the keys in flight to a Set. docs/develop/sdk-design.md gives the reasons for the constants."""
+"""Limits the keys in flight to a Set. sdks/DESIGN.md gives the reasons for the constants."""
 
 import asyncio
 import math

@@ -4,7 +4,7 @@ package io.github.seqsvr;
  * Decides how many keys may be in flight to a Set. Without evidence of congestion, the limit grows whenever
  * a call would have to wait. With evidence, it is the number of keys that the Set answers in the target delay.
  *
- * <p>The monitor of its Window guards it. docs/develop/sdk-design.md gives the reasons for the constants.
+ * <p>The monitor of its Window guards it. sdks/DESIGN.md gives the reasons for the constants.
  * Times are in milliseconds.
  */
 final class Limit {

@@ -4,7 +4,7 @@ import java.security.SecureRandom;
 import java.util.UUID;
 
 /**
- * Generates request IDs in the format of docs/develop/sdk-design.md. The IDs of a run count up, so
+ * Generates request IDs in the format of sdks/DESIGN.md. The IDs of a run count up, so
  * that the stores can tell whether they may have evicted one. A copy of this process that starts from
  * a snapshot has the same run and count, but draws another salt.
  */

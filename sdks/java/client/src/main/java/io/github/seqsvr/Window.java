@@ -8,7 +8,7 @@ import java.util.function.Predicate;
  * Limits the keys in flight to a Set, as its Limit decides. It refuses a call only while it is congested.
  * It runs no call's code under its monitor, so that monitor may be taken under any other.
  *
- * <p>docs/develop/sdk-design.md gives the reasons for the constants. Times are in milliseconds.
+ * <p>sdks/DESIGN.md gives the reasons for the constants. Times are in milliseconds.
  */
 final class Window {
     static final int LARGE_CALL = 128;
