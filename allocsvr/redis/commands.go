@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// command describes one Redis command. docs/reference/redis.md lists them all.
+// command describes one Redis command. COMMANDS.md lists them all.
 type command struct {
 	run func(c *client, args [][]byte) commandStatus
 	// minArgs and maxArgs bound the number of arguments after the name. A negative maxArgs means no

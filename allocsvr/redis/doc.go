@@ -1,7 +1,7 @@
 // Package redis serves the Redis protocol on an AllocSvr: INCR and INCRBY allocate, and GET and
-// MGET read. docs/reference/redis.md lists all commands and their differences from Redis. A new
-// command needs an entry on that page, in the table in commands.go, and in the authorization table
-// of package access.
+// MGET read. COMMANDS.md lists all commands and their replies. A new command needs an entry in that
+// file, in the table in commands.go, and in the authorization table of package access. If it differs
+// from Redis, it also belongs in docs/reference/redis.md.
 //
 // INCRBY key n allocates n consecutive numbers and, like Redis, returns the last one. Database 0
 // accepts both uids and names (keys.go). Command handlers only decode and encode. Package dispatch

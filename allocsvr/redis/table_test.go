@@ -18,7 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
-// example is one row of the command tables in docs/reference/redis.md.
+// example is one row of the command tables in COMMANDS.md.
 type example struct {
 	line        int
 	names       []string
@@ -29,7 +29,7 @@ type example struct {
 var codeSpan = regexp.MustCompile("`([^`]+)`")
 
 func examples(t *testing.T) (all []example) {
-	b, err := os.ReadFile("../../docs/reference/redis.md")
+	b, err := os.ReadFile("COMMANDS.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +71,7 @@ func TestDocsListEveryCommand(t *testing.T) {
 	}
 	for name := range commands {
 		if !told[name] {
-			t.Errorf("docs/reference/redis.md does not tell of %s", name)
+			t.Errorf("COMMANDS.md does not tell of %s", name)
 		}
 	}
 }
@@ -141,7 +141,7 @@ func (e example) try(t *testing.T, network, addr string, want []string) {
 		got := reply(t, c, r, command)
 		begin, cut := strings.CutSuffix(want[i], "…")
 		if got != want[i] && !(cut && strings.HasPrefix(got, begin)) {
-			t.Errorf("docs/reference/redis.md:%d: %s: %s, want %s", e.line, command, got, want[i])
+			t.Errorf("COMMANDS.md:%d: %s: %s, want %s", e.line, command, got, want[i])
 		}
 	}
 }
@@ -159,7 +159,7 @@ func reply(t *testing.T, c net.Conn, r *bufio.Reader, command string) string {
 	return got
 }
 
-// readReply reads a reply and formats it in the notation of docs/reference/redis.md.
+// readReply reads a reply and formats it in the notation of COMMANDS.md.
 func readReply(r *bufio.Reader) (string, error) {
 	line, err := r.ReadString('\n')
 	if err != nil {
