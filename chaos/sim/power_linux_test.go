@@ -80,7 +80,7 @@ var tornRecords atomic.Int64
 
 // tearWAL lets about half of the sectors of the first unsynced record reach the disk.
 func (d *poweredDrive) tearWAL() {
-	const sectorBytes, startOffset = 512, 16 // as in docs/develop/storage-formats.md
+	const sectorBytes, startOffset = 512, 16 // as in storesvr/disk/wal/DESIGN.md
 	synced := d.synced[format.WALFile]
 	written, err := os.ReadFile(filepath.Join(string(d.fileDrive), format.WALFile))
 	if err != nil || synced == nil {

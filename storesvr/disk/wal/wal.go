@@ -8,7 +8,7 @@
 // Every sector has a checksum, also the unused ones, and a disk writes a sector either completely or
 // not at all. That tells the two kinds of damage apart. A power cut leaves valid sectors of an
 // earlier lap within the last record, which was not acknowledged and is dropped. Any invalid sector
-// is corruption. docs/develop/storage-formats.md describes the format and its limits.
+// is corruption. DESIGN.md describes the format and its limits.
 package wal
 
 import (
