@@ -5,6 +5,10 @@ go 1.27.0
 // Some npm packages contain Go files.
 ignore node_modules
 
+// hashicorp/raft stays at v1.7.3, because v1.8.0 needs a version of hashicorp/go-metrics that is
+// incompatible with raft-boltdb/v2 v2.3.1. For the same reason, go-metrics stays below v0.7.0.
+// Check any other version of Raft against the assumptions in storesvr/raftnode/logwriter/doc.go.
+
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
 	github.com/agnivade/levenshtein v1.2.2

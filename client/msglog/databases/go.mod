@@ -3,6 +3,8 @@ module github.com/seqsvr/seqsvr/client/msglog/databases
 
 go 1.27.0
 
+// modernc.org/libc stays at the version that the SQLite driver names, as the driver requires.
+
 require (
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/jackc/pgx/v5 v5.14.1
