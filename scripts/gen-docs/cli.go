@@ -19,6 +19,7 @@ import (
 const cliIntro = "# Command-line reference\n\n" +
 	"The help text of [seqctl](#seqctl), [seqsvr](#seqsvr), [seqbench](#seqbench) and [seqchaos](#seqchaos). " +
 	"Global flags and `--help` are listed once, with the parent command. " +
+	"A flag that is shown without a value also accepts `=true` and `=false`. " +
 	"For the settings of `seqsvr run`, `allocsvr` and `storesvr`, see [configuration](configuration.md).\n"
 
 // cliPage builds the binaries into dir, unless SEQSVR_BIN has them, and runs them to collect their
@@ -65,7 +66,7 @@ func writeHelp(ctx context.Context, b *strings.Builder, flags flagIndex, dir str
 	help = regexp.MustCompile(`Usage:\n(  `+title+` \[(flags|command)\]\n)+\n`).ReplaceAllString(help, "")
 	help = strings.ReplaceAll(help, " [flags]\n", "\n")
 	help, references := flags.cutRepeated(title, cutExamples(title, help, commands))
-	help = strings.TrimSuffix(help, "Flags:\n")
+	help = cutBoolValues(strings.TrimSuffix(help, "Flags:\n"))
 	fmt.Fprintf(b, "\n#%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", len(command)), title, strings.TrimSpace(help))
 	b.WriteString(references + explanation)
 	if title == serverCommand {
@@ -77,6 +78,25 @@ func writeHelp(ctx context.Context, b *strings.Builder, flags flagIndex, dir str
 		}
 	}
 	return nil
+}
+
+// flagColumn matches a flag with its value, and the padding before its description.
+var flagColumn = regexp.MustCompile(`(?m)^ +(?:-\w, )?--\S+(?: \S+)?  +`)
+
+// cutBoolValues removes the optional value from each Boolean flag, and aligns the descriptions again.
+func cutBoolValues(help string) string {
+	intro, flags, found := strings.Cut(help, "Flags:\n")
+	if !found {
+		return help
+	}
+	trim := func(column string) string { return strings.TrimSuffix(strings.TrimRight(column, " "), "[=true|false]") }
+	width := 0
+	for _, column := range flagColumn.FindAllString(flags, -1) {
+		width = max(width, len(trim(column)))
+	}
+	return intro + "Flags:\n" + flagColumn.ReplaceAllStringFunc(flags, func(column string) string {
+		return fmt.Sprintf("%-*s   ", width, trim(column))
+	})
 }
 
 // serverCommand is the command whose settings the configuration page describes.

@@ -3,6 +3,7 @@ package main
 import (
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -47,5 +48,23 @@ func TestOnlyRepeatedFlagsAndExamplesAreLeftOut(t *testing.T) {
 	got := cutExamples("x a", "Examples:\n  x a\n  x a 1\n  x a 1 -o json\n  x a sub\n", []string{"sub"})
 	if want := "Examples:\n  x a 1\n\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestBooleanFlagsAreShownWithoutTheirValues(t *testing.T) {
+	const usage = "Usage:\n  x [--exact=true|false]\n\nFlags:\n"
+	got := cutBoolValues(usage + "      --db int             a database\n  -y, --yes[=true|false]   do not ask\n")
+	if want := usage + "      --db int   a database\n  -y, --yes      do not ask\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestUsualSettingsAreListedFirstAndOnlyOnce(t *testing.T) {
+	usual, others, _ := strings.Cut(combinedSettings(), "### Other settings")
+	for _, name := range usualSettings {
+		row := "\n| `" + strings.ReplaceAll(name, "-", "_") + "` |"
+		if !strings.Contains(usual, row) || strings.Contains(others, row) {
+			t.Errorf("%s is not only among the usual settings", name)
+		}
 	}
 }
