@@ -105,7 +105,7 @@ func TestMistakenAdvancesAreAuditedAndLeaveAnEarlierBackup(t *testing.T) {
 func TestImportsAndAdvancesStoreNoName(t *testing.T) {
 	t.Parallel()
 	server := startUpgraded(t, cluster.Options{Stores: 1, Allocs: 1})
-	fingerprint := func(name string) string { // as docs/operate/personal-data.md defines it
+	fingerprint := func(name string) string { // as docs/operate/security.md defines it
 		sum := sha256.Sum256([]byte("conv\x00" + name))
 		return fmt.Sprintf("conv #%x", sum[:16])
 	}
