@@ -38,7 +38,7 @@ type evidence struct {
 	keys int
 }
 
-// causes applies the table of "A call was slow" in docs/operate/troubleshooting.md, and returns each row that fits.
+// causes applies the table of "A call was slow" in docs/operate/monitoring.md, and returns each row that fits.
 func (e *evidence) causes() (fits []string) {
 	var paused time.Duration
 	byCause, main := map[string]float64{}, ""

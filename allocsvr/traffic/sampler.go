@@ -23,7 +23,8 @@ const (
 	// RowsMax is the most keys that a node reports, and the most rows in a list of a Report.
 	RowsMax = 100
 
-	// These are the numbers of samples that are kept for a period.
+	// These are the numbers of samples that are kept for a period. Beyond them, the counts are estimates: a key with
+	// 1% of a node's load is typically off by 15%, and rare keys may be missing or overstated.
 	servedMax  = 4096
 	refusedMax = 1024
 )

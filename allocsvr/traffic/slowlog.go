@@ -36,6 +36,10 @@ type SlowEntry struct {
 }
 
 // SlowLog collects the slow requests and the pauses of one node. A nil SlowLog collects nothing.
+//
+// A request is timed from when the node reads it, without the wait for an HTTP body. The commands of a Redis pipeline
+// count as one request. Watches and the batches of an import are not timed. A pause that is shorter than 1.5 times
+// the threshold can be missed. A separate StoreSvr has no SlowLog, so its delays appear at the AllocSvrs.
 type SlowLog struct {
 	threshold time.Duration
 	log       *zap.Logger
