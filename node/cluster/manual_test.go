@@ -18,7 +18,7 @@ import (
 // last because it turns authentication on.
 var manualPages = []string{
 	"README.md", "docs/start/quickstart.md", "docs/use/ids.md", "docs/reference/http.md",
-	"docs/operate/maintenance.md", "docs/operate/scaling.md", "docs/operate/security.md",
+	"docs/operate/upgrades.md", "docs/operate/scaling.md", "docs/operate/security.md",
 }
 
 // Every command must succeed and print the output shown below it, if any.
