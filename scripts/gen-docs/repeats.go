@@ -102,7 +102,7 @@ var explainedIn = map[string]string{
 	"seqctl user add":        "[`--env`](../use/languages.md#connect-to-a-cluster)",
 	"seqctl user rotate":     "[Rotate a token](../operate/security.md#rotate-a-token)",
 	"seqctl space set": "[switches](../start/concepts.md#switch-a-space), " +
-		"[jumps](../operate/mistakes.md#limit-jumps) and [workers](../use/ids.md#several-clusters)",
+		"[jumps](../operate/scaling.md#limit-jumps) and [workers](../use/ids.md#several-clusters)",
 	"seqsvr recover": "[Recovery](../operate/recovery.md#recover-lost-data). It takes the settings of `seqsvr run`",
 }
 
