@@ -77,18 +77,4 @@ func checkUpgrades(t *testing.T, kubeconfig string) {
 	awaitImages("2 1 3")
 	succeeds("upgrade", "image.tag=4")
 	awaitImages("2 1 4")
-
-	// The chart of 0.3.0 set no strategy, so Kubernetes added a rollingUpdate field that OnDelete
-	// does not allow. Helm 3 applies on the client, and Helm 4 on the server.
-	run(t, "git", "-C", "..", "archive", "--output="+home+"/old.tgz", "06685e6:deploy/helm")
-	for _, serverSide := range []string{"false", "true"} {
-		release := "old-" + serverSide
-		output(t, command("helm", "install", release, home+"/old.tgz", "--set=insecure=true", "--server-side="+serverSide))
-		advice, err := command("helm", "upgrade", release, "helm/seqsvr", "--set=insecure=true").CombinedOutput()
-		if err == nil || !strings.Contains(string(advice), "updateStrategy=OnDelete (with Helm 4, also pass --server-side=false)") {
-			t.Fatalf("an upgrade while no pod is ready: %v\n%s", err, advice)
-		}
-		output(t, command("helm", "upgrade", release, "helm/seqsvr", "--set=insecure=true,updateStrategy=OnDelete", "--server-side=false"))
-		output(t, command("helm", "upgrade", release, "helm/seqsvr", "--set=insecure=true,updateStrategy=OnDelete,image.tag=2"))
-	}
 }

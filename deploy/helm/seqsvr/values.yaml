@@ -67,7 +67,6 @@ podSecurityContext: {}
 priorityClassName: ""
 # It must cover stop_timeout (25s), stop_linger and 5 s for leaving the Service. A stop
 # takes longer only while it saves many millions of counters, and a kill would lose those.
-# helm upgrade --reuse-values keeps the 45 of chart 0.5.0.
 terminationGracePeriodSeconds: 600
 # With OnDelete, an upgrade restarts nothing, and you delete the pods one at a time.
 updateStrategy: RollingUpdate
@@ -78,7 +77,6 @@ firstRelease: ""
 service:
   type: ClusterIP
   # Lead to the pods of every Set. Their certificates must have this Service's name.
-  # Pods of chart 0.8.0 or older lack the label, so upgrade them before you set this.
   allSets: false
   annotations: {}
 

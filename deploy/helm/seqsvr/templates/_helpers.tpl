@@ -104,9 +104,7 @@ disruption budgets do not apply to it. So refuse an upgrade that could take the 
     {{- if not $ready }}{{ $down = append $down $name }}{{ end }}
   {{- end }}
   {{- if and $down (ge (len $down) (div (sub $members 1) 2)) }}
-    {{- /* A server-side apply cannot remove the rollingUpdate field that Kubernetes has defaulted. */}}
-    {{- $flag := ternary " (with Helm 4, also pass --server-side=false)" "" (hasKey .spec.updateStrategy "rollingUpdate") }}
-    {{- fail (printf "%s is not ready, so restarting another pod would take the quorum: repair it first, or set updateStrategy=OnDelete%s and delete the pods yourself, the unready ones first" (join ", " $down) $flag) }}
+    {{- fail (printf "%s is not ready, so restarting another pod would take the quorum: repair it first, or set updateStrategy=OnDelete and delete the pods yourself, the unready ones first" (join ", " $down)) }}
   {{- end }}
 {{- end }}
 {{- end }}

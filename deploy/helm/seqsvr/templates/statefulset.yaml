@@ -13,10 +13,6 @@ spec:
   podManagementPolicy: Parallel
   updateStrategy:
     type: {{ .Values.updateStrategy | default "RollingUpdate" }}
-    {{- if eq (toString .Values.updateStrategy) "OnDelete" }}
-    # Kubernetes added this field to releases of chart 0.3.0, and OnDelete does not allow it.
-    rollingUpdate: null
-    {{- end }}
   minReadySeconds: 10
   selector:
     matchLabels: {{- include "seqsvr.selector" . | nindent 6 }}
