@@ -29,7 +29,40 @@
 // The clocks may be wrong by 10 s. A backup that is dated within 10 s after a restore into an open cluster is
 // therefore treated as if it predated that restore, and a later restore of it can add that margin again.
 //
+// # Margins
+//
+// The default margin depends on the age of the data and on its peak rate; see [MarginEstimate]. The age of a surviving
+// store is the time since the last entry in its Raft log. The peak rate is that of the busiest key over 10 s, and halves
+// every three days. In an ordinary space, a key counts with the steps that it reserves. Many quiet keys do not add up.
+//
+// A cluster remembers the margins of all restores and reopens that opened a closed Set, and seqctl restore adds their
+// sum to its own. With a margin of 10 million and a new backup each time, the first restore advances a key by 10 million,
+// the second by another 20 million, and the third by another 30 million. A restore keeps a key's earlier gaps, but
+// gives them the cause "advance".
+//
+// # Users and spaces
+//
+// A restore into a cluster that has bootstrapped closed adds the backup's users to those that the operator has added.
+// If initial_admin is the only user, the backup's users replace it. Stale stores get the backup's users if that list
+// is newer, and an open cluster keeps its own with --merge. A restore or recovery that would turn logins off needs
+// --allow-logins-off.
+//
+// A restore adds missing spaces in their original order. If the target has its spaces in another order, the restore
+// refuses until redis_databases keeps the Redis database numbers.
+//
+// A space that is dropped in a backup stays dropped, unless it shows signs of life:
+//
+//   - If a later backup has the space, or a running Set has seen it come back, the plan keeps the space if it takes
+//     its settings from there. Otherwise it refuses, and names the backups to exclude.
+//   - If a restore or recovery has brought the space back in the target, the plan keeps it.
+//   - If the space has keys in an open Set of the target, the plan refuses. With another cluster's backup and
+//     without --close, it keeps the space instead, which gets none of the dropped counters.
+//
 // # Files of counters
+//
+// The rows of a file are sorted in a temporary file of about 30 bytes per row. A recovery puts it in the data
+// directory, and a restore in TMPDIR. A file that is empty, is a pipe, lacks its final line break or has an invalid
+// row is refused.
 //
 // A [Table] replaces the margin of one space. Its file must not be older than the data, or than a restore of the
 // same Set in the journal, so one file can serve each lost Set once. An interrupted recovery can be repeated with
