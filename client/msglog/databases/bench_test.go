@@ -30,7 +30,7 @@ func BenchmarkAppend(b *testing.B) {
 	must(b, err)
 	body := []byte(strings.Repeat("x", 200))
 	logIn := func(space string, share bool) func(context.Context, string, string) error {
-		messages, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: space, ShareTransactions: share})
+		messages, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: space, Table: "messages", ShareTransactions: share})
 		must(b, err)
 		_, err = db.Exec(messages.Schema())
 		must(b, err)
