@@ -21,18 +21,21 @@ const ringMin = 3
 
 // isMySQLReplica reports whether the server gets the table from a source that does not replicate it in turn. The replacer is that of the probes.
 func isMySQLReplica(ctx context.Context, conn *sql.Conn, names *strings.Replacer) bool {
-	sources, _ := show(ctx, conn, "SHOW ALL SLAVES STATUS", "SHOW REPLICA STATUS", "SHOW SLAVE STATUS")
+	sources, sourcesKnown := show(ctx, conn, "SHOW ALL SLAVES STATUS", "SHOW REPLICA STATUS", "SHOW SLAVE STATUS")
+	replicas, replicasKnown := show(ctx, conn, "SHOW REPLICAS", "SHOW SLAVE HOSTS")
+	if !sourcesKnown || !replicasKnown {
+		sources, replicas = publicSource(ctx, conn), nil
+	}
 	sources = slices.DeleteFunc(sources, func(source map[string]string) bool {
 		return cmp.Or(source["replica_io_running"], source["slave_io_running"]) != "Yes"
 	})
 	if len(sources) == 0 {
 		return false
 	}
-	replicas, known := show(ctx, conn, "SHOW REPLICAS", "SHOW SLAVE HOSTS")
 	var schema, table string
 	var primaries, foldsCase int
 	const query = "SELECT COALESCE($S, DATABASE()), $N, @@auto_increment_increment, @@lower_case_table_names"
-	if !known || conn.QueryRowContext(ctx, names.Replace(query)).Scan(&schema, &table, &primaries, &foldsCase) != nil {
+	if conn.QueryRowContext(ctx, names.Replace(query)).Scan(&schema, &table, &primaries, &foldsCase) != nil {
 		return false
 	}
 	// A member of a ring looks like the middle of a chain of replicas. Only the setting that keeps the primaries' IDs apart differs.
@@ -44,6 +47,24 @@ func isMySQLReplica(ctx context.Context, conn *sql.Conn, names *strings.Replacer
 		isMutual := slices.ContainsFunc(replicas, func(replica map[string]string) bool { return replica["server_id"] == id })
 		return !isMutual && passesFilters(source, schema, table, foldsCase != 0)
 	})
+}
+
+// publicSource describes MariaDB's source from the variables that every user may see. They do not tell who the server's
+// replicas are. A server that has any may be one of several primaries, so no source is returned for it.
+func publicSource(ctx context.Context, conn *sql.Conn) (sources []map[string]string) {
+	status, _ := show(ctx, conn, "SHOW GLOBAL STATUS LIKE 'slave%'")
+	filters, _ := show(ctx, conn, "SHOW GLOBAL VARIABLES LIKE 'replicate%'")
+	source := map[string]string{"slave_io_running": "Yes"}
+	for _, row := range slices.Concat(status, filters) {
+		source[strings.ToLower(row["variable_name"])] = row["value"]
+	}
+	// Slave_running and the heartbeat describe only the connection without a name. Slaves_running also counts named
+	// connections, but even while their source is down, when one of two primaries must go on alone.
+	hasNamedSource := source["slaves_running"] != "0" && strings.Trim(source["slave_heartbeat_period"], "0.") == ""
+	if source["slaves_connected"] == "0" && (source["slave_running"] == "ON" || hasNamedSource) {
+		return []map[string]string{source}
+	}
+	return nil
 }
 
 var likeToPattern = strings.NewReplacer(`\_`, "_", `\%`, "%", "_", "?", "%", "*")

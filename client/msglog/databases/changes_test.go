@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -103,7 +104,7 @@ func TestChangesAreNotUnreadAndErasureReachesDevices(t *testing.T) {
 		}
 		must(t, device.catchUp(ctx, server))
 		var traces int
-		must(t, d.Open(t).QueryRow("SELECT COUNT(*) FROM messages WHERE (sender IS NOT NULL OR body IS NOT NULL OR edited IS NOT NULL) AND seq <> 3").Scan(&traces))
+		must(t, d.Open(t).QueryRow("SELECT COUNT(*) FROM messages WHERE (sender IS NOT NULL OR body IS NOT NULL) AND seq <> 3").Scan(&traces))
 		if got := fmt.Sprint(device.Screen()); got != "[{3 bo says []}]" || traces > 0 {
 			t.Errorf("the device shows %s, and %d rows have traces", got, traces)
 		}
@@ -156,6 +157,51 @@ func TestDevicesConvergeUnderConcurrentChanges(t *testing.T) {
 			must(t, device.catchUp(ctx, server))
 			if got, want := device.Screen(), fresh.Screen(); len(want) == 0 || !reflect.DeepEqual(got, want) {
 				t.Fatalf("device %d shows %v, and a new one %v", i, got, want)
+			}
+		}
+	})
+}
+
+func TestOnlyTheSenderEditsAndNoEarlierTextRemains(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, d database) {
+		ctx, server := startChanges(t, d)
+		send := func(id, sender, text string) error {
+			_, err := server.Send(ctx, changedRoom, id, sender, text)
+			return err
+		}
+		must(t, errors.Join(send("a", "jose", "old text"), send("b", "jose", "kept")))
+		for _, other := range []string{"José", "JOSE", "jose "} {
+			if err := server.Edit(ctx, changedRoom, other, other, 1, "forged"); !errors.Is(err, changes.ErrGone) {
+				t.Errorf("%q edits: got %v", other, err)
+			}
+		}
+		long := strings.Repeat("x", 80_000)
+		for range 2 { // The second round repeats calls whose texts are gone.
+			must(t, server.Edit(ctx, changedRoom, "e1", "jose", 1, "old edit"))
+			must(t, server.Edit(ctx, changedRoom, "e2", "jose", 1, long))
+			must(t, send("a", "jose", "old text"))
+		}
+		for _, err := range []error{send("a", "José", "old text"), send("b", "jose", "other")} {
+			if !errors.Is(err, msglog.ErrConflict) {
+				t.Errorf("another message with a used ID: got %v", err)
+			}
+		}
+		page, err := server.Read(ctx, changedRoom, 0, msglog.MaxLimit)
+		must(t, err)
+		for _, m := range page.Messages {
+			if strings.Contains(fmt.Sprint(string(m.Body), m.Columns), "old") {
+				t.Errorf("row %d has %q", m.Seq, m.Body)
+			}
+		}
+		must(t, server.Edit(ctx, changedRoom, "e3", "jose", 2, ""))
+		following := &syncing{Device: changes.Device{}, cursor: page.Cursor}
+		following.Apply(page.Messages...)
+		must(t, following.catchUp(ctx, server))
+		fresh, err := openRoom(ctx, server)
+		must(t, err)
+		for _, device := range []*syncing{following, fresh} {
+			if got := device.Screen(); len(got) != 2 || got[0].Text != long || got[1].Text != "" {
+				t.Errorf("a device shows %.80s", fmt.Sprint(got))
 			}
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"fmt"
 	"net"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -100,7 +101,14 @@ func (m *member) awaitSource() {
 // expect checks the verdict of a new Log. A source needs a moment to notice its replicas.
 func (m *member) expect(what string, refused bool) {
 	m.Helper()
-	db := m.Open(m)
+	m.expectFor("root", what, refused)
+}
+
+func (m *member) expectFor(user, what string, refused bool) {
+	m.Helper()
+	d := m.database
+	d.Source = strings.Replace(d.Source, "root@", user+"@", 1)
+	db := d.Open(m)
 	testenv.EventuallySucceeds(m, testTimeout/4, func() error {
 		_, err := m.log(db).Read(m.Context(), "room", 0, 1)
 		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "is a replica") {
@@ -121,6 +129,8 @@ func testReplicas(t *testing.T, isMySQL bool) {
 	b.awaitSource()
 	a.expect("a primary", false)
 	b.expect("its replica", true)
+	a.expectFor("app", "a primary", false)
+	b.expectFor("app", "its replica", !isMySQL) // MySQL shows such a user nothing.
 
 	for _, f := range []struct {
 		name, value string
@@ -175,5 +185,37 @@ func testReplicas(t *testing.T, isMySQL bool) {
 	}
 	if _, err := log.AppendBatch(t.Context(), entries); err != nil {
 		t.Errorf("a user with only table rights got %v", err)
+	}
+}
+
+func TestOrdinaryUserRecognisesAReplicaOfMariaDB(t *testing.T) {
+	a, b := startMember(t, false, 1), startMember(t, false, 2)
+	follow := func(port string) {
+		b.exec("STOP SLAVE", "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_USER = 'copier', MASTER_USE_GTID = no, MASTER_PORT = "+port, "START SLAVE")
+	}
+	follow(a.port)
+	b.expectFor("app", "a replica", true)
+	b.filter("replicate_ignore_table", "test.messages")
+	b.awaitSource()
+	b.expectFor("app", "a replica of other tables", false)
+	b.filter("replicate_ignore_table", "")
+	_, dead, _ := net.SplitHostPort(testenv.FreeAddr(t))
+	follow(dead)
+	b.expectFor("app", "a primary whose peer is down", false)
+}
+
+func TestSQLiteNeedsAJournalUnlessItIsInMemory(t *testing.T) {
+	for source, refusal := range map[string]string{
+		"file:" + filepath.Join(t.TempDir(), "db") + "?_pragma=journal_mode(OFF)": "journal_mode",
+		"file::memory:?_pragma=synchronous(NORMAL)":                               "",
+	} {
+		db := database{Driver: "sqlite", Source: source}.Open(t)
+		db.SetMaxOpenConns(1)
+		log, err := msglog.New(db, msglog.Config{Dialect: msglog.SQLite})
+		must(t, err)
+		logtest.Exec(t, db, log.Schema())
+		if _, err := log.Read(t.Context(), "room", 0, 1); (err == nil) != (refusal == "") || !strings.Contains(fmt.Sprint(err), refusal) {
+			t.Errorf("%s: got %v", source, err)
+		}
 	}
 }

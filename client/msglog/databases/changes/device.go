@@ -35,16 +35,15 @@ func (d Device) Apply(rows ...msglog.Message) {
 		target, version := number(m, "target"), number(m, "version")
 		switch m.Columns["kind"] {
 		case edit:
-			d.item(target).setText(string(m.Body), m.Seq)
+			if m.Body != nil { // Otherwise a later change follows.
+				d.item(target).setText(string(m.Body), m.Seq)
+			}
 		case deletion:
 			d.item(target).deleted = true
 		default:
 			own := d.item(m.Seq)
 			own.present, own.target, own.deleted = true, target, own.deleted || m.Body == nil
-			own.setText(string(m.Body), 0)
-			if version > 0 {
-				own.setText(m.Columns["edited"], version)
-			}
+			own.setText(string(m.Body), version)
 		}
 	}
 }

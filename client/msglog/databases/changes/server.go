@@ -35,9 +35,8 @@ type Server struct {
 
 // NewServer returns a Server for the table that Migrate creates.
 func NewServer(db *sql.DB, cfg msglog.Config) (*Server, error) {
-	// edited is a message's latest text, and version the number of that edit. The body keeps the first
-	// text, because a retry of the message would otherwise be a conflict.
-	cfg.Columns = []string{"sender", "kind", "target", "edited", "version"}
+	// A message's body is its latest text, and version is the number of that edit.
+	cfg.Columns = []string{"sender", "kind", "target", "version"}
 	cfg.Visible = "target IS NULL AND body IS NOT NULL"
 	log, err := msglog.New(db, cfg)
 	return &Server{log, db, cfg.Dialect}, err
@@ -46,7 +45,11 @@ func NewServer(db *sql.DB, cfg msglog.Config) (*Server, error) {
 // Migrate creates the table. The indexes keep a room's many reactions out of the way of its messages.
 func (s *Server) Migrate(ctx context.Context) error {
 	statements := []string{s.Schema()}
-	for _, column := range []string{"sender VARCHAR(64)", "kind VARCHAR(16)", "target BIGINT", "edited TEXT", "version BIGINT"} {
+	sender := "sender TEXT"
+	if s.dialect == msglog.MySQL { // Its text columns take jose and José for the same user.
+		sender = "sender VARBINARY(255)"
+	}
+	for _, column := range []string{sender, "kind VARCHAR(16)", "target BIGINT", "version BIGINT"} {
 		statements = append(statements, "ALTER TABLE messages ADD "+column)
 	}
 	statements = append(statements, "CREATE INDEX by_target ON messages (conversation, target, seq)")
@@ -63,22 +66,54 @@ func (s *Server) Migrate(ctx context.Context) error {
 
 // Send stores a message, and returns its number. IDs outlast an erasure, so they must not contain personal data.
 func (s *Server) Send(ctx context.Context, room, id, sender, text string) (int64, error) {
-	receipts, err := s.AppendBatch(ctx, []msglog.Entry{{Conversation: room, ID: id, Body: []byte(text), Columns: map[string]string{"sender": sender}}})
-	return receipts[0].Seq, err
+	return s.store(ctx, msglog.Entry{Conversation: room, ID: id, Body: []byte(text), Columns: map[string]string{"sender": sender}})
 }
 
 // React stores a reaction to a message, and returns its number. Delete takes it back.
 func (s *Server) React(ctx context.Context, room, id, sender string, target int64, emoji string) (int64, error) {
-	columns := map[string]string{"sender": sender, "kind": reaction, "target": strconv.FormatInt(target, 10)}
-	receipts, err := s.AppendBatch(ctx, []msglog.Entry{{Conversation: room, ID: id, Body: []byte(emoji), Columns: columns}})
+	return s.store(ctx, msglog.Entry{Conversation: room, ID: id, Body: []byte(emoji), Columns: changeColumns(sender, reaction, target)})
+}
+
+func changeColumns(sender, kind string, target int64) map[string]string {
+	return map[string]string{"sender": sender, "kind": kind, "target": strconv.FormatInt(target, 10)}
+}
+
+func (s *Server) store(ctx context.Context, e msglog.Entry) (int64, error) {
+	receipts, err := s.AppendBatch(ctx, []msglog.Entry{e})
+	if receipts[0].Duplicate {
+		err = s.checkRetry(ctx, e.Conversation, receipts[0], e.Columns)
+	}
 	return receipts[0].Seq, err
 }
 
-// Edit replaces the text of a message. Of concurrent edits, the one with the highest number wins.
+// checkRetry returns ErrConflict unless a duplicate repeats the stored row. The log cannot tell, because it compares only
+// bodies: a deletion has none, and a change may have replaced the stored one.
+func (s *Server) checkRetry(ctx context.Context, room string, r msglog.Receipt, columns map[string]string) error {
+	query := "SELECT 1 FROM messages WHERE conversation = ? AND seq = ? AND sender = ? AND COALESCE(kind, '') = ? AND COALESCE(target, 0) = ?"
+	if r.Conflict {
+		query += " AND (body IS NULL OR version IS NOT NULL)"
+	}
+	target := number(msglog.Message{Columns: columns}, "target")
+	err := s.db.QueryRowContext(ctx, s.sql(query), room, r.Seq, columns["sender"], columns["kind"], target).Scan(new(int))
+	if errors.Is(err, sql.ErrNoRows) {
+		return msglog.ErrConflict
+	}
+	return err
+}
+
+// Edit replaces the text of a message, and keeps no earlier text. Of concurrent edits, the one with the highest number wins.
 func (s *Server) Edit(ctx context.Context, room, id, sender string, target int64, text string) error {
 	return s.change(ctx, room, id, edit, sender, target, []byte(text), func(tx *sql.Tx, seq int64) error {
-		const update = "UPDATE messages SET edited = ?, version = ? WHERE conversation = ? AND seq = ? AND COALESCE(version, 0) < ?"
-		_, err := tx.ExecContext(ctx, s.sql(update), text, seq, room, target, seq)
+		const replace = "UPDATE messages SET body = ?, version = ? WHERE conversation = ? AND seq = ? AND COALESCE(version, 0) < ?"
+		if _, err := tx.ExecContext(ctx, s.sql(replace), []byte(text), seq, room, target, seq); err != nil {
+			return err
+		}
+		var version int64
+		if err := tx.QueryRowContext(ctx, s.sql("SELECT version FROM messages WHERE conversation = ? AND seq = ?"), room, target).Scan(&version); err != nil {
+			return err
+		}
+		const forget = "UPDATE messages SET body = NULL WHERE conversation = ? AND target = ? AND kind = '" + edit + "' AND seq < ? AND body IS NOT NULL"
+		_, err := tx.ExecContext(ctx, s.sql(forget), room, target, version)
 		return err
 	})
 }
@@ -86,7 +121,7 @@ func (s *Server) Edit(ctx context.Context, room, id, sender string, target int64
 // Delete clears the text of a message and of its edits, or of a reaction.
 func (s *Server) Delete(ctx context.Context, room, id, sender string, target int64) error {
 	return s.change(ctx, room, id, deletion, sender, target, nil, func(tx *sql.Tx, _ int64) error {
-		const update = "UPDATE messages SET body = NULL, edited = NULL WHERE conversation = ? AND (seq = ? OR target = ? AND kind = '" + edit + "')"
+		const update = "UPDATE messages SET body = NULL WHERE conversation = ? AND (seq = ? OR target = ? AND kind = '" + edit + "')"
 		_, err := tx.ExecContext(ctx, s.sql(update), room, target, target)
 		return err
 	})
@@ -100,14 +135,8 @@ func (s *Server) change(ctx context.Context, room, id, kind, sender string, targ
 		}
 		return apply(tx, seq)
 	})
-	if err != nil || !receipt.Duplicate {
-		return err
-	}
-	// The log compares only bodies, and a deletion has none. It would pass for a retry of any row with its ID.
-	const query = "SELECT 1 FROM messages WHERE conversation = ? AND seq = ? AND kind = ? AND target = ?"
-	err = s.db.QueryRowContext(ctx, s.sql(query), room, receipt.Seq, kind, target).Scan(new(int))
-	if errors.Is(err, sql.ErrNoRows) {
-		return msglog.ErrConflict
+	if receipt.Duplicate {
+		return s.checkRetry(ctx, room, receipt, changeColumns(sender, kind, target))
 	}
 	return err
 }
@@ -139,7 +168,7 @@ func (s *Server) Reactions(ctx context.Context, room string, page msglog.Page) (
 	if len(page.Messages) == 0 {
 		return nil, nil
 	}
-	const query = "SELECT seq, body, target FROM messages WHERE conversation = ? AND target BETWEEN ? AND ? AND kind = '" + reaction + "' AND body IS NOT NULL"
+	const query = "SELECT seq, body, target, COALESCE(sender, '') FROM messages WHERE conversation = ? AND target BETWEEN ? AND ? AND kind = '" + reaction + "' AND body IS NOT NULL"
 	rows, err := s.db.QueryContext(ctx, s.sql(query), room, page.Messages[0].Seq, page.Messages[len(page.Messages)-1].Seq)
 	if err != nil {
 		return nil, err
@@ -148,11 +177,11 @@ func (s *Server) Reactions(ctx context.Context, room string, page msglog.Page) (
 	var reactions []msglog.Message
 	for rows.Next() {
 		var m msglog.Message
-		var target string
-		if err := rows.Scan(&m.Seq, &m.Body, &target); err != nil {
+		var target, sender string
+		if err := rows.Scan(&m.Seq, &m.Body, &target, &sender); err != nil {
 			return nil, err
 		}
-		m.Columns = map[string]string{"kind": reaction, "target": target}
+		m.Columns = map[string]string{"kind": reaction, "target": target, "sender": sender}
 		reactions = append(reactions, m)
 	}
 	return reactions, rows.Err()

@@ -96,6 +96,7 @@ func Run(t *testing.T, d Database) {
 	t.Run("added columns", d.addedColumns)
 	t.Run("own columns", d.OwnColumns)
 	t.Run("unsafe tables", d.unsafeTables)
+	t.Run("the default table serves one space", d.defaultTable)
 }
 
 // runWrites runs the tests of appends that apply with and without shared transactions.
