@@ -2,6 +2,7 @@ package msglog
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -37,6 +38,9 @@ type Receipt struct {
 	Duplicate bool
 	// Conflict reports that the duplicate has a different body; see ErrConflict.
 	Conflict bool
+	// Err is set if the message is not stored, and repeating it cannot help. It matches ErrConflict, or it matches
+	// client.ErrInvalidArgument because the message is invalid or the database rejects its row.
+	Err error
 }
 
 // ErrConflict means that the conversation has another message with the same ID, so the call's body is not stored.
@@ -47,8 +51,8 @@ type Receipt struct {
 var ErrConflict = errors.New("another message has this ID, so this one is not stored")
 
 // Append stores a message. Its ID, of 1 to 255 bytes, is unique in the conversation until the message is
-// purged; see ErrConflict. On PostgreSQL, the ID must be UTF-8 without zero bytes. After any other
-// error the message may be stored; repeat the call with the same ID.
+// purged. On PostgreSQL, the ID must be UTF-8 without zero bytes. After an error that the receipt does not
+// have too, the message may be stored; repeat the call with the same ID.
 //
 // To fill Config.Columns, pass one entry to AppendBatch.
 func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) (Receipt, error) {
@@ -78,7 +82,7 @@ func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []by
 // order of the conversations.
 //
 // The call is not atomic. If some conversations get no number, for example because their Set is down,
-// the others still get the message. After an error, a receipt whose Seq is 0 means that the message may
+// the others still get the message. After an error, an empty receipt means that the message may
 // be absent from that conversation; repeat the call with the same ID.
 func (l *Log) AppendMany(ctx context.Context, conversations []string, id string, body []byte) ([]Receipt, error) {
 	entry, listed := Entry{ID: id, Body: body}.clone(), make(map[string]bool, len(conversations))
@@ -88,6 +92,9 @@ func (l *Log) AppendMany(ctx context.Context, conversations []string, id string,
 			return make([]Receipt, len(conversations)), fmt.Errorf("msglog: %w", invalid("the conversation %q is listed twice", c))
 		}
 		messages[i], listed[c] = addressed{c, entry}, true
+		if err := l.checkMessage(messages[i]); err != nil {
+			return make([]Receipt, len(conversations)), fmt.Errorf("msglog: %w", err)
+		}
 	}
 	receipts, err := l.append(ctx, messages, nil)
 	if err != nil {
@@ -100,9 +107,9 @@ func (l *Log) AppendMany(ctx context.Context, conversations []string, id string,
 // number than every earlier entry of the same conversation, even if that entry was stored before. Submit
 // a conversation's later entries only after the earlier ones are stored, or given up.
 //
-// The call is not atomic: each conversation succeeds or fails by itself. After an error, a receipt whose Seq
-// is 0 means that the message may be absent. Repeat the entries in the same order, in any grouping. If the
-// database rejects a row, the conversation's other entries fail with it; send them singly to find that row.
+// The call is not atomic, and returns an error unless every entry is stored. An entry that can never be stored gets
+// Receipt.Err, and does not affect the others. An entry with an empty receipt may be absent: repeat those entries in
+// the same order, in any grouping. If there is such an entry, the call's error says why.
 func (l *Log) AppendBatch(ctx context.Context, entries []Entry) ([]Receipt, error) {
 	messages := make([]addressed, len(entries))
 	for i, e := range entries {
@@ -122,31 +129,23 @@ type addressed struct {
 	*Entry
 }
 
-// checkAppend rejects what would otherwise fail after it has used a number.
-func (l *Log) checkAppend(messages []addressed) error {
-	if l.cfg.Numbers == nil {
-		return errors.New("appending needs Config.Numbers")
+// checkMessage rejects what would otherwise fail after it has used a number.
+func (l *Log) checkMessage(m addressed) error {
+	if err := cmp.Or(l.checkText("conversation", m.conversation), l.checkText("message ID", m.ID)); err != nil {
+		return err
 	}
-	for _, m := range messages {
-		if err := l.checkText("conversation", m.conversation); err != nil {
-			return err
+	if len(m.conversation) > terms.NameBytesMax || !utf8.ValidString(m.conversation) {
+		return invalid("the conversation %q is not a key: want UTF-8 of at most %d bytes", m.conversation, terms.NameBytesMax)
+	}
+	if _, err := client.ParseRequestID(m.ID); err != nil {
+		return invalid("%w", err)
+	}
+	for name, value := range m.Columns {
+		if !slices.Contains(l.cfg.Columns, name) {
+			return invalid("the message %q has the column %q, which Config.Columns does not list", m.ID, name)
 		}
-		if len(m.conversation) > terms.NameBytesMax || !utf8.ValidString(m.conversation) {
-			return invalid("the conversation %q is not a key: want UTF-8 of at most %d bytes", m.conversation, terms.NameBytesMax)
-		}
-		if err := l.checkText("message ID", m.ID); err != nil {
-			return err
-		}
-		if _, err := client.ParseRequestID(m.ID); err != nil {
-			return invalid("%w", err)
-		}
-		for name, value := range m.Columns {
-			if !slices.Contains(l.cfg.Columns, name) {
-				return invalid("the message %q has the column %q, which Config.Columns does not list", m.ID, name)
-			}
-			if !utf8.ValidString(value) || !l.storable(value) {
-				return invalid("the column %s of the message %q is not text: want UTF-8, on PostgreSQL without zero bytes", name, m.ID)
-			}
+		if !utf8.ValidString(value) || !l.storable(value) {
+			return invalid("the column %s of the message %q is not text: want UTF-8, on PostgreSQL without zero bytes", name, m.ID)
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -34,13 +35,18 @@ type call struct {
 // append stores messages, and always returns a receipt for each.
 func (l *Log) append(ctx context.Context, messages []addressed, with func(*sql.Tx, int64) error) ([]Receipt, error) {
 	c := call{Log: l, with: with, receipts: make([]Receipt, len(messages)), failed: map[string]bool{}}
-	if err := l.checkAppend(messages); err != nil {
-		return c.receipts, err
+	if l.cfg.Numbers == nil {
+		return c.receipts, errors.New("appending needs Config.Numbers")
 	}
-	if err := l.checkTable(ctx); err != nil {
-		return c.receipts, err
+	for i, m := range messages {
+		c.receipts[i].Err = l.checkMessage(m)
 	}
-	waves, repeats := divide(ctx, messages)
+	waves, repeats := divide(ctx, messages, c.receipts)
+	if len(waves) > 0 {
+		if err := l.checkTable(ctx); err != nil {
+			return c.receipts, err
+		}
+	}
 	for _, runs := range waves {
 		runs = slices.DeleteFunc(runs, func(r *run) bool { return c.failed[r.conversation] })
 		if l.cfg.ShareTransactions && with == nil && isSmall(messages) {
@@ -56,10 +62,24 @@ func (l *Log) append(ctx context.Context, messages []addressed, with func(*sql.T
 	if err := c.findRepeats(ctx, messages, repeats); err != nil {
 		return c.receipts, err
 	}
-	if i := slices.IndexFunc(c.receipts, func(r Receipt) bool { return r.Conflict }); i >= 0 {
-		return c.receipts, fmt.Errorf("ID %q, number %d of %q: %w", messages[i].ID, c.receipts[i].Seq, messages[i].conversation, ErrConflict)
+	return c.receipts, c.permanentError(messages)
+}
+
+// permanentError returns the error of the first message that is not stored, or nil. ErrConflict comes last, because
+// it promises that all messages without a conflict are stored.
+func (c *call) permanentError(messages []addressed) (conflict error) {
+	for i, r := range c.receipts {
+		switch m := messages[i]; {
+		case r.Conflict && conflict == nil:
+			conflict = fmt.Errorf("ID %q, number %d of %q: %w", m.ID, r.Seq, m.conversation, r.Err)
+		case r.Conflict, r.Err == nil:
+		case len(messages) == 1:
+			return r.Err
+		default:
+			return fmt.Errorf("index %d, in %.*q: %w", i, textBytesMax, m.conversation, r.Err)
+		}
 	}
-	return c.receipts, nil
+	return conflict
 }
 
 // collect takes the results of a run that its delivery has ended, or adds it to late if it gets another delivery.
@@ -123,17 +143,22 @@ func (c *call) deliverAlone(ctx context.Context, runs []*run, brief bool) error 
 	return c.deliverAlone(ctx, late, false)
 }
 
-// findRepeats fills in the receipts of the messages whose IDs an earlier message of the call has stored.
-func (c *call) findRepeats(ctx context.Context, messages []addressed, places []int) error {
-	repeats := make([]addressed, len(places))
-	for i, place := range places {
-		repeats[i] = messages[place]
+// findRepeats fills in the receipts of the messages whose IDs an earlier message of the call has. If that one was
+// rejected, its repeats are too, because they would be stored out of order.
+func (c *call) findRepeats(ctx context.Context, messages []addressed, repeats []repetition) error {
+	repeated := make([]addressed, len(repeats))
+	for i, r := range repeats {
+		repeated[i] = messages[r.place]
 	}
-	found, err := c.findStored(ctx, repeats)
-	for i, place := range places {
-		c.receipts[place] = found[i]
-		if err == nil && found[i].Seq == 0 {
-			err = fmt.Errorf("the message %q was purged during the call", repeats[i].ID)
+	found, err := c.findStored(ctx, repeated)
+	for i, r := range repeats {
+		c.receipts[r.place] = found[i]
+		switch first := c.receipts[r.first]; {
+		case err != nil, found[i].Seq != 0:
+		case first.Seq == 0:
+			c.receipts[r.place] = first
+		default:
+			err = fmt.Errorf("the message %q was purged during the call", repeated[i].ID)
 		}
 	}
 	return err

@@ -271,7 +271,11 @@ var cases = map[string]func(room){
 		r.append("a", 1, 1)
 		for body, conflict := range map[string]bool{"a\x00\xff": false, "A\x00\xff": true, "a\x00\xfe": true, "a\x00\xff ": true, "a": true} {
 			got, err := r.log(1).Append(r.Context(), r.Name(), "a", []byte(body))
-			if errors.Is(err, msglog.ErrConflict) != conflict || (err != nil) != conflict || got != (msglog.Receipt{Seq: 1, Duplicate: true, Conflict: conflict}) {
+			want := msglog.Receipt{Seq: 1, Duplicate: true, Conflict: conflict}
+			if conflict {
+				want.Err = msglog.ErrConflict
+			}
+			if !errors.Is(err, want.Err) || got != want {
 				r.Errorf("body %q: got %+v, %v", body, got, err)
 			}
 		}

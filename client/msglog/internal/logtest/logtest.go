@@ -95,6 +95,7 @@ func Run(t *testing.T, d Database) {
 	})
 	t.Run("added columns", d.addedColumns)
 	t.Run("own columns", d.OwnColumns)
+	t.Run("rejected entries", d.rejectedEntries)
 	t.Run("unsafe tables", d.unsafeTables)
 	t.Run("the default table serves one space", d.defaultTable)
 }

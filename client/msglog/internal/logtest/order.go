@@ -97,7 +97,7 @@ var orderCases = map[string]func(room){
 		entries := r.entries("d d e")
 		entries[1].Body = []byte("other")
 		got, err := r.log(4).AppendBatch(r.Context(), entries)
-		if !errors.Is(err, msglog.ErrConflict) || !slices.Equal(got, []msglog.Receipt{{Seq: 4}, {Seq: 4, Duplicate: true, Conflict: true}, {Seq: 5}}) {
+		if !errors.Is(err, msglog.ErrConflict) || !slices.Equal(got, []msglog.Receipt{{Seq: 4}, {Seq: 4, Duplicate: true, Conflict: true, Err: msglog.ErrConflict}, {Seq: 5}}) {
 			r.Errorf("got %+v, %v", got, err)
 		}
 	},
@@ -204,10 +204,10 @@ func (d Database) independentRuns(t *testing.T) {
 	entries := slices.Concat(b.entries("rejected", "m", 3), b.entries("dead", "m", 3), b.entries("healthy", "m", 3))
 	entries[1].ID = "rude"
 	got, err := log.AppendBatch(b.ctx, entries)
-	if want := append(make([]msglog.Receipt, 6), msglog.Receipt{Seq: 1}, msglog.Receipt{Seq: 2}, msglog.Receipt{Seq: 3}); err == nil || !slices.Equal(got, want) {
-		t.Errorf("got %+v, %v", got, err)
+	if err == nil || errors.Is(err, client.ErrInvalidArgument) || outcomes(got) != "1 rejected 3 open open open 1 2 3" {
+		t.Errorf("got %s, %v", outcomes(got), err)
 	}
-	b.hasRows(b.room("rejected"), "1:void 2:void 3:void")
+	b.hasRows(b.room("rejected"), "1:m0= 2:void 3:m2=")
 }
 
 // A hung writer has locked the number of one conversation in the middle of a batch.
