@@ -2,6 +2,7 @@ package msglog
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
 	"regexp"
 	"slices"
@@ -85,4 +86,13 @@ func (l *Log) isRejection(err error) bool {
 	tooLarge := c.state == "54001" || c.state == "54000" && mentions(err, "index row")
 	ofTable := c.hasState("23502", "2200H") || c.state == "23514" && mentions(err, "no partition of relation")
 	return tooLarge || c.hasState("22", "23", "P0001") && !ofTable
+}
+
+// withNeeds says what the table needs, if the server has refused a statement. An outage is not the table's fault.
+func (l *Log) withNeeds(err error, needs string) error {
+	// The states are those of a wrong name or right, a read-only transaction, and an unsupported object. 1290 is read_only.
+	if c := l.codeOf(err); c.hasState("42", "3F", "25", "0A", "55000") || slices.Contains([]int{1290, sqliteError, sqliteReadOnly}, c.number) {
+		return fmt.Errorf("it needs %s: %w", needs, err)
+	}
+	return err
 }

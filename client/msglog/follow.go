@@ -1,8 +1,10 @@
 package msglog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"time"
 )
 
@@ -17,26 +19,29 @@ import (
 // a new one. Pass only a number that seqsvr reported for this conversation, and never one from a
 // device: appends fail while the counter is below it.
 func (l *Log) Follow(ctx context.Context, conversation string, cursor, issued int64, limit int) (Page, error) {
-	if err := l.checkText("conversation", conversation); err != nil {
+	if err := cmp.Or(l.checkText("conversation", conversation), l.checkRead(conversation, cursor, limit)); err != nil {
 		return Page{}, fmt.Errorf("msglog: %w", err)
 	}
-	start, purged := time.Now(), false
-	for {
-		page, err := l.Read(ctx, conversation, cursor, limit)
-		if err != nil {
-			return Page{}, err
-		}
+	var w wait
+	for start, purged := time.Now(), false; ; {
+		page, err := l.readWaiting(ctx, &w, conversation, cursor, math.MaxInt64, limit, l.payload(nil))
 		page.Purged = page.Purged || purged
-		if len(page.Messages) > 0 || page.Cursor >= issued {
+		if err == nil && (len(page.Messages) > 0 || page.Cursor >= issued) {
+			l.emit(w.end(nil)...)
 			return page, nil
 		}
-		cursor, purged = page.Cursor, page.Purged
-		if time.Since(start) < l.cfg.Grace {
-			err = pause(ctx, start)
-		} else {
-			err = l.voidWhenUnlocked(ctx, []span{{position{conversation, cursor + 1}, issued}})
+		if err == nil {
+			cursor, purged = page.Cursor, page.Purged
+			absent := span{position{conversation, cursor + 1}, issued}
+			l.emit(w.at(l, absent.position)...)
+			if time.Since(start) < l.cfg.Grace {
+				err = pause(ctx, start)
+			} else {
+				err = l.voidWhenUnlocked(ctx, []span{absent}, start)
+			}
 		}
 		if err != nil {
+			w.finish(l, &err)
 			return Page{}, fmt.Errorf("msglog: following %q to %d: %w", conversation, issued, err)
 		}
 	}

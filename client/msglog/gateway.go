@@ -66,6 +66,8 @@ type Gateway struct {
 	voiding     bool
 	newestsTurn bool
 	complained  time.Time
+	// ended has the waits that dispatch has yet to report. The hook must not run under mu.
+	ended []Event
 }
 
 // conv is a conversation that has subscriptions.
@@ -113,6 +115,7 @@ type Subscription struct {
 	firstOverdue time.Time
 	// voidAfter is the time before which it does not try again to void a number.
 	voidAfter time.Time
+	wait      wait
 }
 
 // NewGateway starts a Gateway, which watches the counters of Config.Space through c. It runs until Close.
@@ -332,8 +335,22 @@ func (s *Subscription) receive(p scan) {
 func (s *Subscription) fail(why error) {
 	if s.err == nil {
 		s.err, s.batch = why, nil
+		s.noteWait(why)
 		s.dropUnread()
 		notify.Ring(s.ready)
+	}
+}
+
+// noteWait starts or ends the subscription's wait, according to its last read. err is why it cannot read on, or nil.
+func (s *Subscription) noteWait(err error) {
+	g, before := s.gateway, len(s.gateway.ended)
+	if len(s.vacancies) > 0 && s.behind() {
+		g.ended = append(g.ended, s.wait.at(g.log, s.vacancies[0].position)...)
+	} else {
+		g.ended = append(g.ended, s.wait.end(err)...)
+	}
+	if len(g.ended) > before {
+		notify.Ring(g.changed)
 	}
 }
 

@@ -82,6 +82,8 @@ func (q *readQueue) take() *read {
 			}
 			s.reading, s.again = true, false
 			r.subs, r.followers, r.limits = append(r.subs, s), append(r.followers, f), append(r.limits, rows)
+		} else {
+			s.noteWait(nil)
 		}
 		s.queued = false
 		q.subs[0], q.subs = nil, q.subs[1:]

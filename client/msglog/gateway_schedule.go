@@ -103,17 +103,20 @@ func (g *Gateway) readSoon(s *Subscription) {
 func (g *Gateway) dispatch() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for {
+	for open := true; open; {
 		select {
 		case <-g.changed:
 		case <-timer.C:
 		case <-g.ctx.Done():
-			return
 		}
 		g.mu.Lock()
-		now := time.Now()
-		wait := min(g.endPauses(now), g.startRead(&g.live, now), g.startRead(&g.backlog, now))
+		now, wait, ended := time.Now(), never, g.ended
+		g.ended = nil
+		if open = g.ctx.Err() == nil; open {
+			wait = min(g.endPauses(now), g.startRead(&g.live, now), g.startRead(&g.backlog, now))
+		}
 		g.mu.Unlock()
+		g.log.emit(ended...)
 		timer.Stop()
 		if wait != never {
 			timer.Reset(wait)

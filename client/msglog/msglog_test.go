@@ -2,6 +2,7 @@ package msglog_test
 
 import (
 	"net"
+	"strings"
 	"testing"
 
 	_ "github.com/lib/pq"
@@ -56,5 +57,14 @@ func TestSchemaIsThatOfRelease040(t *testing.T) {
 	testenv.Must(t, err)
 	if got := log.Schema(); got != want {
 		t.Errorf("got %s", got)
+	}
+}
+
+func TestUnreachableDatabaseIsNotBlamedOnTheTable(t *testing.T) {
+	db := logtest.Database{Driver: "postgres", Source: "postgres://test@" + testenv.FreeAddr(t) + "/postgres?sslmode=disable"}.Open(t)
+	log, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL})
+	must(t, err)
+	if _, err := log.Tail(t.Context(), "room", 1); err == nil || !strings.Contains(err.Error(), "connecting to the database") || strings.Contains(err.Error(), "table") {
+		t.Errorf("got %v", err)
 	}
 }

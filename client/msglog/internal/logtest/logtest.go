@@ -85,6 +85,7 @@ func Run(t *testing.T, d Database) {
 	t.Run("a gateway gives the backlog while seqsvr is down", d.backlogWithoutSeqsvr)
 	t.Run("a first burst makes one check", d.firstBurst)
 	t.Run("silent connections", d.runSilences)
+	t.Run("events", d.runEvents)
 	d.runCases(t, db)
 
 	d.Share = true
