@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// ErrRemoved means that a Subscription was removed, or that its Gateway was closed.
+// ErrRemoved means that a Subscription was removed, or that its Device or its Gateway was closed.
 var ErrRemoved = errors.New("the subscription has ended")
 
 const (
@@ -85,6 +85,9 @@ type Subscription struct {
 	conv    *conv
 	// ready wakes Next.
 	ready chan struct{}
+	// device is nil unless the subscription belongs to one. due is set while it is in Device.due.
+	device *Device
+	due    bool
 
 	// cursor is how far the Gateway has read. unread holds what Next has not returned yet, and taken is the
 	// cursor before that.
@@ -165,6 +168,11 @@ func (g *Gateway) end(why error) {
 // Add subscribes a device to the messages after its cursor, which is 0 or the Cursor of a Page. It does
 // not block. A conversation can have any number of subscriptions. Call Remove on each, also after an error.
 func (g *Gateway) Add(conversation string, cursor int64) (*Subscription, error) {
+	return g.add(conversation, cursor, nil)
+}
+
+// add makes a subscription for a Device, or a single one if d is nil.
+func (g *Gateway) add(conversation string, cursor int64, d *Device) (*Subscription, error) {
 	if err := g.log.checkText("conversation", conversation); err != nil {
 		return nil, fmt.Errorf("msglog: %w", err)
 	}
@@ -174,17 +182,25 @@ func (g *Gateway) Add(conversation string, cursor int64) (*Subscription, error) 
 	g.membership.Lock()
 	defer g.membership.Unlock()
 	g.mu.Lock()
-	if g.ctx.Err() != nil {
+	if g.ctx.Err() != nil || d != nil && d.ctx.Err() != nil {
 		g.mu.Unlock()
-		return nil, fmt.Errorf("msglog: the gateway is closed: %w", ErrRemoved)
+		return nil, fmt.Errorf("msglog: the gateway or the device is closed: %w", ErrRemoved)
+	}
+	if d != nil && d.subs[conversation] != nil {
+		defer g.mu.Unlock()
+		return d.subs[conversation], nil
 	}
 	r, watched := g.convs[conversation]
 	if !watched {
 		r = &conv{name: conversation, subs: map[*Subscription]struct{}{}}
 		g.convs[conversation], g.unreported[conversation] = r, time.Now()
 	}
-	s := &Subscription{gateway: g, conv: r, ready: make(chan struct{}, 1), cursor: cursor, taken: cursor, window: followRows}
+	s := &Subscription{gateway: g, conv: r, device: d, ready: make(chan struct{}, 1), cursor: cursor, taken: cursor, window: followRows}
 	r.subs[s] = struct{}{}
+	if d != nil {
+		d.subs[conversation] = s
+		s.wake()
+	}
 	g.readSoon(s)
 	g.mu.Unlock()
 	if watched {
@@ -219,6 +235,9 @@ func (g *Gateway) forget(s *Subscription) (wasLast bool) {
 	}
 	s.fail(ErrRemoved)
 	delete(s.conv.subs, s)
+	if s.device != nil {
+		delete(s.device.subs, s.conv.name)
+	}
 	if len(s.conv.subs) > 0 || g.convs[s.conv.name] != s.conv { // See refuse.
 		return false
 	}
@@ -243,7 +262,7 @@ func (s *Subscription) Next(ctx context.Context) (Page, error) {
 			notify.Ring(s.ready) // for any other caller
 			return Page{}, fmt.Errorf("msglog: following %q: %w", s.conv.name, err)
 		}
-		if len(page.Messages) > 0 || page.Purged {
+		if page.hasNews() {
 			return page, nil
 		}
 		select {
@@ -265,6 +284,10 @@ func (s *Subscription) Cursor() int64 {
 func (s *Subscription) take() (Page, error) {
 	s.gateway.mu.Lock()
 	defer s.gateway.mu.Unlock()
+	return s.takeLocked(), s.err
+}
+
+func (s *Subscription) takeLocked() Page {
 	page := s.unread
 	s.dropUnread()
 	s.taken, s.asking = max(s.taken, page.Cursor), len(page.Messages) == 0
@@ -273,7 +296,7 @@ func (s *Subscription) take() (Page, error) {
 		s.live = s.live && s.conv.issued-s.cursor <= int64(s.window)
 		s.gateway.readSoon(s)
 	}
-	return page, s.err
+	return page
 }
 
 func (s *Subscription) dropUnread() {
@@ -325,8 +348,8 @@ func (s *Subscription) receive(p scan) {
 	}
 	s.cursor, s.checked = p.Cursor, true
 	s.unread = Page{Messages: append(s.unread.Messages, p.Messages...), Cursor: p.Cursor, Purged: s.unread.Purged || p.Purged}
-	if len(s.unread.Messages) > 0 || s.unread.Purged {
-		notify.Ring(s.ready)
+	if s.unread.hasNews() {
+		s.wake()
 	} else {
 		s.taken = p.Cursor
 	}
@@ -337,7 +360,7 @@ func (s *Subscription) fail(why error) {
 		s.err, s.batch = why, nil
 		s.noteWait(why)
 		s.dropUnread()
-		notify.Ring(s.ready)
+		s.wake()
 	}
 }
 

@@ -21,9 +21,12 @@ import (
 const changedRoom = "room"
 
 func startChanges(t *testing.T, d database) (context.Context, *changes.Server) {
+	return startChangesWith(t, d, clienttest.Start(t, 1).Client(t, client.WithBudget(testTimeout)))
+}
+
+func startChangesWith(t *testing.T, d database, numbers *client.Client) (context.Context, *changes.Server) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
-	numbers := clienttest.Start(t, 1).Client(t, client.WithBudget(testTimeout))
 	server, err := changes.NewServer(d.Open(t), msglog.Config{Dialect: d.Dialect, Numbers: numbers, Space: "conv", ShareTransactions: true})
 	must(t, err)
 	must(t, server.Migrate(ctx))
@@ -202,6 +205,60 @@ func TestOnlyTheSenderEditsAndNoEarlierTextRemains(t *testing.T) {
 		for _, device := range []*syncing{following, fresh} {
 			if got := device.Screen(); len(got) != 2 || got[0].Text != long || got[1].Text != "" {
 				t.Errorf("a device shows %.80s", fmt.Sprint(got))
+			}
+		}
+	})
+}
+
+func TestDeviceLearnsOfNewRoomsAndOwnMessagesAreNotUnread(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, d database) {
+		numbers := clienttest.Start(t, 1).Client(t, client.WithBudget(testTimeout))
+		ctx, server := startChangesWith(t, d, numbers)
+		send := func(room, sender, text string) {
+			_, err := server.Send(ctx, room, text, sender, text)
+			must(t, err)
+		}
+		send("private", "bo", "secret")
+		gateway, err := server.NewGateway(ctx, numbers, nil)
+		must(t, err)
+		pushed, ended := make(chan string, 10), make(chan error)
+		go func() {
+			ended <- server.Push(ctx, gateway, "ann", map[string]int64{"private": 0}, func(room string, page msglog.Page) error {
+				for _, m := range page.Messages {
+					pushed <- room + " " + string(m.Body)
+				}
+				return nil
+			})
+		}()
+		expect := func(want string) {
+			t.Helper()
+			select {
+			case got := <-pushed:
+				if got != want {
+					t.Fatalf("got %q, want %q", got, want)
+				}
+			case err := <-ended:
+				t.Fatal(err)
+			}
+		}
+		send("lobby", "bo", "early")
+		must(t, server.Join(ctx, "ann", "j1", "lobby"))
+		expect("feed:ann lobby")
+		expect("lobby early")
+		send("lobby", "ann", "own")
+		expect("lobby own")
+		must(t, server.Leave(ctx, "ann", "l1", "lobby"))
+		expect("feed:ann lobby")
+		send("lobby", "bo", "late")
+		must(t, server.Join(ctx, "ann", "j2", "other"))
+		expect("feed:ann other")
+		gateway.Close()
+		if err := <-ended; !errors.Is(err, msglog.ErrRemoved) || len(pushed) > 0 {
+			t.Errorf("got %v, and %d further messages", err, len(pushed))
+		}
+		for user, want := range map[string]int{"ann": 2, "bo": 1} {
+			if got, err := server.Badge(ctx, "lobby", user, 0); err != nil || got != want {
+				t.Errorf("%s has the badge %d, %v; want %d", user, got, err, want)
 			}
 		}
 	})

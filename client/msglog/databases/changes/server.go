@@ -1,5 +1,5 @@
-// Package changes is a recipe for edits, deletions and reactions on the message log, and for erasing a user's data.
-// Copy it, and adapt it.
+// Package changes is a recipe for edits, deletions and reactions on the message log, for erasing a user's data,
+// and for a device's rooms and badges. Copy it, and adapt it.
 //
 // A change is an ordinary row whose column target names the changed message. It reaches every device by the same
 // cursor as messages do. Config.Visible keeps it out of unread counts, previews and pages of history.
@@ -23,6 +23,9 @@ const (
 	reaction = "reaction"
 )
 
+// visible holds for a message that is not deleted.
+const visible = "target IS NULL AND body IS NOT NULL"
+
 // ErrGone means that the sender has no such message, or that it is deleted.
 var ErrGone = errors.New("the sender has no such message")
 
@@ -37,7 +40,7 @@ type Server struct {
 func NewServer(db *sql.DB, cfg msglog.Config) (*Server, error) {
 	// A message's body is its latest text, and version is the number of that edit.
 	cfg.Columns = []string{"sender", "kind", "target", "version"}
-	cfg.Visible = "target IS NULL AND body IS NOT NULL"
+	cfg.Visible = visible
 	log, err := msglog.New(db, cfg)
 	return &Server{log, db, cfg.Dialect}, err
 }

@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -424,4 +425,65 @@ func (d Database) backlogWithoutSeqsvr(t *testing.T) {
 	g.cluster.Heal(key)
 	g.append("room", "c")
 	g.expect(s, "3:c")
+}
+
+func (d Database) oneDevice(t *testing.T) {
+	g := d.startGateway(t, time.Hour)
+	_, err := g.writer.AppendBatch(g.ctx, func() (backlog []msglog.Entry) {
+		for i := range 400 {
+			backlog = append(backlog, msglog.Entry{Conversation: g.room("long"), ID: fmt.Sprint(i)})
+		}
+		return backlog
+	}())
+	must(t, err)
+	g.append("short", "a")
+	g.append("short", "b")
+	device, err := g.Subscribe(map[string]int64{g.room("long"): 0, g.room("short"): 1, g.room("ahead"): 9})
+	must(t, err)
+	reached, failed := map[string]int64{g.room("short"): 1}, ""
+	receive := func(name string, seq int64) {
+		t.Helper()
+		for reached[g.room(name)] < seq || failed == "" {
+			room, page, err := device.Next(g.ctx)
+			if failed == "" && errors.Is(err, msglog.ErrCursorAhead) {
+				failed = room
+				continue
+			}
+			must(t, err)
+			for _, m := range page.Messages {
+				if reached[room]++; m.Seq != reached[room] {
+					t.Fatalf("%s: got number %d, want %d", room, m.Seq, reached[room])
+				}
+			}
+		}
+	}
+	receive("long", 400)
+	receive("short", 2)
+	must(t, errors.Join(device.Add(g.room("short"), 0), device.Add(g.room("new"), 0)))
+	device.Remove(g.room("long"))
+	for _, name := range []string{"long", "short", "new"} {
+		g.append(name, "c")
+	}
+	receive("short", 3)
+	receive("new", 1)
+	want := map[string]int64{g.room("short"): 3, g.room("new"): 1}
+	if got := device.Cursors(); !maps.Equal(got, want) || failed != g.room("ahead") || reached[g.room("long")] != 400 {
+		t.Errorf("the cursors are %v, the device has reached %v, and %q has failed", got, reached, failed)
+	}
+
+	empty, err := g.Subscribe(nil)
+	must(t, err)
+	for _, end := range []struct {
+		device *msglog.Device
+		close  func()
+	}{{device, device.Close}, {empty, g.Close}} {
+		next := inBackground(func() error {
+			_, _, err := end.device.Next(g.ctx)
+			return err
+		})
+		end.close()
+		if next, add := next(), end.device.Add("other", 0); !errors.Is(next, msglog.ErrRemoved) || !errors.Is(add, msglog.ErrRemoved) {
+			t.Errorf("after the end: got %v and %v", next, add)
+		}
+	}
 }

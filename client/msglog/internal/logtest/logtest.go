@@ -72,6 +72,7 @@ func Run(t *testing.T, d Database) {
 	t.Run("one query follows many conversations", d.followMany)
 	t.Run("a new vacancy is voided before old locked ones", d.latestVacancyComesFirst)
 	t.Run("a gateway delivers in order and falls idle", d.gatewayDelivers)
+	t.Run("one subscription holds all rooms of a device", d.oneDevice)
 	t.Run("a gateway outlasts database failures", d.gatewayOutlastsFailures)
 	t.Run("a gateway delivers once as devices come and go", d.gatewayUnderChurn)
 	t.Run("a gateway holds little for a slow device", d.slowDevice)
