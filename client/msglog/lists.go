@@ -100,10 +100,10 @@ func (l *Log) forEach(selection string, spans []span) (query string, args []any)
 	return repeat(positionColumn.ReplaceAllString(selection, "?"), " UNION ALL ", length), args
 }
 
-// queryEach runs a selection of forEach in as many queries as the spans need. scan gets the index of its query's first span.
-func (l *Log) queryEach(ctx context.Context, q querier, selection string, spans []span, scan func(first int, rows *sql.Rows) error) error {
-	for first := 0; first < len(spans); first += l.perQuery() {
-		query, args := l.forEach(selection, spans[first:min(first+l.perQuery(), len(spans))])
+// queryEach runs a selection of forEach, for at most perQuery spans at a time. scan gets the index of its query's first span.
+func (l *Log) queryEach(ctx context.Context, q querier, selection string, spans []span, perQuery int, scan func(first int, rows *sql.Rows) error) error {
+	for first := 0; first < len(spans); first += perQuery {
+		query, args := l.forEach(selection, spans[first:min(first+perQuery, len(spans))])
 		if err := l.query(ctx, q, query, args, func(rows *sql.Rows) error { return scan(first, rows) }); err != nil {
 			return err
 		}

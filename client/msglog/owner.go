@@ -3,7 +3,7 @@ package msglog
 import (
 	"database/sql"
 	"fmt"
-	"regexp"
+	"hash/crc32"
 	"runtime"
 	"sync"
 	"weak"
@@ -16,12 +16,10 @@ import (
 //   - A table from elsewhere has no such name, so New also remembers the space for each pool.
 
 // ownerPrefix begins the name of the key.
-const ownerPrefix = "messages_of_"
+const ownerPrefix = "messages_of_space_"
 
-var notInIdentifier = regexp.MustCompile(`\W`)
-
-// ownerKey returns the name of the key that marks a table as the space's.
-func ownerKey(space string) string { return ownerPrefix + notInIdentifier.ReplaceAllString(space, "_") }
+// ownerKey returns the name of the key that marks a table as the space's. A space's name may not fit into an identifier.
+func ownerKey(space string) string { return fmt.Sprint(ownerPrefix, crc32.ChecksumIEEE([]byte(space))) }
 
 const otherSpace = "the default table belongs to another space, whose readers would get these messages: set Config.Table"
 
