@@ -26,3 +26,7 @@ if (inputs !== read("dist/.inputs")) {
   writeFileSync("dist/esm/package.json", '{"type": "module"}\n');
   writeFileSync("dist/.inputs", inputs);
 }
+
+// A copy of this folder alone lacks the message log's functions, and gives a package without them.
+const functions = "../../client/msglog/postgresql.sql";
+if (existsSync(functions)) copyFileSync(functions, "dist/postgresql.sql");

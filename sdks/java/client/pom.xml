@@ -10,6 +10,15 @@
   <name>seqsvr client</name>
 
   <build>
+    <resources>
+      <resource>
+        <directory>../../../client/msglog</directory>
+        <includes>
+          <include>postgresql.sql</include>
+        </includes>
+        <targetPath>META-INF/seqsvr</targetPath>
+      </resource>
+    </resources>
     <plugins>
       <!-- The tests use parts of the JDK that the module does not require, so they run on the class path. -->
       <plugin>

@@ -1,0 +1,1 @@
+../../../../client/msglog/postgresql.sql
