@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
@@ -27,6 +28,8 @@ type Client struct {
 	pool   *pool
 	// watches serves all KeyWatches.
 	watches *watchHub
+	// offline is why the client has no route table yet, or nil; see WithOfflineStart.
+	offline atomic.Pointer[Error]
 
 	// mu guards the closed flag. Once the flag is set, new calls are rejected. The WaitGroup counts
 	// the calls in flight.
@@ -86,7 +89,14 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 		c.routes.hub.Replace(&router.Table{})
 	}
 	if cached == nil {
-		if err := c.firstRoutes(ctx); err != nil {
+		err := c.firstRoutes(ctx)
+		if err != nil && o.offlineStart && err.Kind == KindUnavailable && !errors.Is(ctx.Err(), context.Canceled) {
+			o.clusterLog.Warn("the client starts without its cluster, and keeps trying to connect", "error", err.Detail())
+			c.offline.Store(err)
+			c.background.Go(c.connect)
+			return c, nil
+		}
+		if err != nil {
 			c.stop()
 			c.routes.end()
 			c.background.Wait()
@@ -94,13 +104,31 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 			return nil, err
 		}
 	}
+	c.followRoutes(cached)
+	return c, nil
+}
+
+// connect gets the first route table of a client that has started without one.
+func (c *Client) connect() {
+	for notify.Pause(c.base, refreshEvery) {
+		err := c.firstRoutes(c.base)
+		if err == nil {
+			c.followRoutes(nil)
+			c.offline.Store(nil)
+			return
+		}
+		c.offline.Store(err)
+	}
+}
+
+// followRoutes starts the goroutines that keep the first route table up to date. cached is the table from the cache file, or nil.
+func (c *Client) followRoutes(cached *router.Table) {
 	first := c.routes.hub.Load()
 	c.background.Go(func() { c.routes.runFollow(c.base, first) })
 	c.background.Go(func() { c.routes.runWatch(c.base, "") })
-	if o.cache != "" {
+	if c.opts.cache != "" {
 		c.background.Go(func() { c.routes.runCache(c.base, cached) })
 	}
-	return c, nil
 }
 
 // firstRoutesExtra is the time that Dial adds to its limits after a round in which no server answered.
@@ -108,7 +136,7 @@ var firstRoutesExtra = backoff.Policy{First: fetchTimeout, Longest: 8 * fetchTim
 
 // firstRoutes asks the servers in rounds until one returns a route table. The first round passes quickly over dead
 // servers. If none answers, the network may be slow, so later rounds wait longer.
-func (c *Client) firstRoutes(ctx context.Context) error {
+func (c *Client) firstRoutes(ctx context.Context) *Error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, c.opts.defaultTimeout)

@@ -21,9 +21,12 @@ var ErrWrongCluster = errors.New("wrong cluster")
 
 const wrongClusterRemedy = "correct the addresses; if the cluster was rebuilt, restart this program with the new cluster ID"
 
-// Err returns an error that wraps ErrWrongCluster while the client's addresses lead to another cluster, and otherwise
-// nil. It does not block.
+// Err returns an error that wraps ErrWrongCluster while the client's addresses lead to another cluster. After
+// WithOfflineStart, it also returns why the client has not connected yet. Otherwise it returns nil. It does not block.
 func (c *Client) Err() error {
+	if offline := c.offline.Load(); offline != nil {
+		return new(*offline) // The caller may change its copy.
+	}
 	if cause := c.routes.wrongCluster(); cause != nil {
 		return &Error{Kind: KindUnavailable, Err: cause}
 	}

@@ -2,7 +2,9 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -82,4 +84,42 @@ func (b besideOld) Dial(addr string, cluster func() string) (frames.Conn, error)
 		return b.other.Dial(addr, cluster)
 	}
 	return b.old.Dial(addr, cluster)
+}
+
+func TestOfflineStartConnectsLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake("a:1")
+		f.change(func() { f.nodes["a:1"].down = true })
+		start := func(ctx context.Context, opts ...client.Option) (*client.Client, error) {
+			return client.Dial(ctx, []string{"a:1"}, append(opts, client.WithTransport(f), client.WithLogger(slog.New(slog.DiscardHandler)))...)
+		}
+		cancelled, cancel := context.WithCancel(t.Context())
+		cancel()
+		_, plain := start(t.Context())
+		if _, err := start(cancelled, client.WithOfflineStart()); err == nil || plain == nil {
+			t.Fatalf("a cancelled start got %v, and one without the option %v", err, plain)
+		}
+		var clients []*client.Client
+		for _, id := range []string{"", "id-2"} {
+			c, err := start(t.Context(), client.WithOfflineStart(), client.WithClusterID(id))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			if _, err := c.Alloc(t.Context(), client.UID(1)); !errors.Is(err, client.ErrUnavailable) || c.Err() == nil {
+				t.Errorf("before the cluster answers: got %v", err)
+			}
+			clients = append(clients, c)
+		}
+		f.change(func() { f.nodes["a:1"].down = false })
+		time.Sleep(time.Minute)
+		var subscriptions int
+		f.change(func() { subscriptions = f.nodes["a:1"].watches })
+		if r, err := clients[0].Alloc(t.Context(), client.UID(1)); err != nil || r.First != 1 || subscriptions != 1 {
+			t.Errorf("got %+v, %v, with %d subscriptions to the routes", r, err, subscriptions)
+		}
+		if _, err := clients[1].Alloc(t.Context(), client.UID(1)); !strings.Contains(fmt.Sprint(err), "not id-2") {
+			t.Errorf("the client of another cluster got %v", err)
+		}
+	})
 }

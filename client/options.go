@@ -34,6 +34,7 @@ type options struct {
 	inFlight       int
 	queue          int
 	cache          string
+	offlineStart   bool
 	logger         *slog.Logger
 	clusterLog     *slog.Logger // has the warnings about other clusters, which are not discarded by default
 	rand           *lockedRand
@@ -101,6 +102,11 @@ func WithQueue(keys int) Option { return func(o *options) { o.queue = keys } }
 //
 // If the client has a token but no TLS, and dials only loopback, it also needs RelayNever to start that way.
 func WithRouteCache(path string) Option { return func(o *options) { o.cache = path } }
+
+// WithOfflineStart lets a program start while seqsvr is down. If Dial gets no route table in time, it returns a client
+// that keeps trying in the background. Until that succeeds, Routes is empty, and calls fail at once with the error of
+// Client.Err. Dial still fails if a server refuses the credentials.
+func WithOfflineStart() Option { return func(o *options) { o.offlineStart = true } }
 
 // WithLogger logs the problems that the client cannot return as errors, such as lost subscriptions
 // and unusable cache files. By default the client logs only that its addresses lead to another cluster, or that

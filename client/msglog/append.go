@@ -71,10 +71,7 @@ func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []by
 	if own, ok := errors.AsType[callerError](err); ok {
 		return Receipt{}, own.error
 	}
-	if err != nil {
-		return receipts[0], fmt.Errorf("msglog: appending to %q: %w", conversation, err)
-	}
-	return receipts[0], nil
+	return receipts[0], during(err, "appending to %q", conversation)
 }
 
 // AppendMany stores one message in each of several distinct conversations, such as the inboxes of a
@@ -97,10 +94,7 @@ func (l *Log) AppendMany(ctx context.Context, conversations []string, id string,
 		}
 	}
 	receipts, err := l.append(ctx, messages, nil)
-	if err != nil {
-		return receipts, fmt.Errorf("msglog: appending to %d conversations: %w", len(conversations), err)
-	}
-	return receipts, nil
+	return receipts, during(err, "appending to %d conversations", len(conversations))
 }
 
 // AppendBatch stores many messages, and returns a receipt for each. A message that it stores gets a higher
@@ -116,10 +110,7 @@ func (l *Log) AppendBatch(ctx context.Context, entries []Entry) ([]Receipt, erro
 		messages[i] = addressed{e.Conversation, e.clone()}
 	}
 	receipts, err := l.append(ctx, messages, nil)
-	if err != nil {
-		return receipts, fmt.Errorf("msglog: appending %d messages: %w", len(entries), err)
-	}
-	return receipts, nil
+	return receipts, during(err, "appending %d messages", len(entries))
 }
 
 // addressed is a message for one conversation. The messages of a fan-out point to the same Entry, so that

@@ -58,20 +58,6 @@ func (l *Log) ownColumns() (quoted []string) {
 	return quoted
 }
 
-// ownValues returns an entry's values of Config.Columns. The entry is nil for a void.
-func (l *Log) ownValues(e *Entry) []any {
-	values := make([]any, len(l.cfg.Columns))
-	if e == nil {
-		return values
-	}
-	for i, name := range l.cfg.Columns {
-		if value, ok := e.Columns[name]; ok {
-			values[i] = value
-		}
-	}
-	return values
-}
-
 // payload returns the selection of the body and the own columns, as scanRow expects them. If wrap is not nil,
 // it changes the expression of each.
 func (l *Log) payload(wrap func(expression string) string) string {

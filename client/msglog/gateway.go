@@ -50,6 +50,8 @@ type Gateway struct {
 	// updates need.
 	membership sync.Mutex
 	watch      *client.KeyWatch
+	// unwatched has the conversations that the watch could not take yet, because the client has no cluster or the wrong one.
+	unwatched map[string]bool
 
 	mu    sync.Mutex // guards the fields below, and those of every conv, batch and Subscription
 	convs map[string]*conv
@@ -135,7 +137,7 @@ func (l *Log) NewGateway(ctx context.Context, c *client.Client, onError func(err
 	}
 	g := &Gateway{
 		log: l, onError: onError, started: time.Now(), changed: make(chan struct{}, 1),
-		convs: map[string]*conv{}, unreported: map[string]time.Time{},
+		convs: map[string]*conv{}, unreported: map[string]time.Time{}, unwatched: map[string]bool{},
 		live: readQueue{rowsMax: readRowsMax}, backlog: readQueue{rowsMax: readRowsMax},
 	}
 	g.ctx, g.stop = context.WithCancel(context.WithoutCancel(ctx))
@@ -206,14 +208,27 @@ func (g *Gateway) add(conversation string, cursor int64, d *Device) (*Subscripti
 	if watched {
 		return s, nil
 	}
-	if err := g.watch.Add(g.key(r)); err != nil {
+	if err := g.startWatching(conversation); err != nil {
 		g.forget(s)
 		return nil, fmt.Errorf("msglog: watching %q: %w", conversation, err)
 	}
 	return s, nil
 }
 
-func (g *Gateway) key(r *conv) client.Key { return client.In(g.log.cfg.Space, r.name) }
+func (g *Gateway) key(conversation string) client.Key {
+	return client.In(g.log.cfg.Space, conversation)
+}
+
+// startWatching adds a conversation to the watch or to unwatched, or returns a refusal. The caller holds g.membership.
+func (g *Gateway) startWatching(conversation string) error {
+	err := g.watch.Add(g.key(conversation))
+	if errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrClosed) {
+		g.unwatched[conversation] = true
+		return nil
+	}
+	delete(g.unwatched, conversation)
+	return err
+}
 
 // Remove ends the subscription, and discards the messages that Next has not returned. It may be called
 // more than once.
@@ -222,7 +237,8 @@ func (s *Subscription) Remove() {
 	g.membership.Lock()
 	defer g.membership.Unlock()
 	if wasLast := g.forget(s); wasLast {
-		g.watch.Remove(g.key(s.conv))
+		g.watch.Remove(g.key(s.conv.name))
+		delete(g.unwatched, s.conv.name)
 	}
 }
 
@@ -381,13 +397,18 @@ func (s *Subscription) noteWait(err error) {
 func (g *Gateway) listen() {
 	for {
 		news, err := g.watch.Next(g.ctx)
-		if err != nil {
+		if errors.Is(err, client.ErrClosed) || g.ctx.Err() != nil {
 			g.end(err)
 			return
+		} else if err != nil {
+			g.complain(fmt.Errorf("msglog: watching the conversations: %w", err))
+			notify.Pause(g.ctx, pauseMax)
 		}
 		g.report(news.Readings)
 		for _, f := range news.Refused {
-			g.refuse(f)
+			g.membership.Lock()
+			g.refuse(f.Key.Text(), f.Err)
+			g.membership.Unlock()
 		}
 		if len(news.Unwatched) > 0 {
 			g.complain(fmt.Errorf("msglog: %d conversations are not being watched: %w", len(news.Unwatched), news.Unwatched[0].Err))
@@ -396,18 +417,16 @@ func (g *Gateway) listen() {
 }
 
 // refuse fails the subscriptions of a key that seqsvr refuses. It drops their conv at once, so that the
-// next Add watches the key anew.
-func (g *Gateway) refuse(f client.KeyFailure) {
-	g.membership.Lock()
-	defer g.membership.Unlock()
-	g.watch.Remove(f.Key)
+// next Add watches the key anew. The caller holds g.membership.
+func (g *Gateway) refuse(conversation string, why error) {
+	g.watch.Remove(g.key(conversation))
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if r := g.convs[f.Key.Text()]; r != nil {
+	if r := g.convs[conversation]; r != nil {
 		delete(g.convs, r.name)
 		delete(g.unreported, r.name)
 		for s := range r.subs {
-			s.fail(f.Err)
+			s.fail(why)
 		}
 	}
 }

@@ -71,7 +71,7 @@ func TestFailingReadsAreSplitUntilTheirCauseStandsAlone(t *testing.T) {
 		}
 		r := q.take()
 		if r.rows > 1000 || slices.Contains(r.subs, subs[300]) {
-			g.readFailed(q, r, time.Now())
+			g.readFailed(q, r, nil, time.Now())
 			continue
 		}
 		q.succeeded(0)
