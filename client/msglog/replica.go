@@ -10,7 +10,7 @@ import (
 )
 
 // This file recognises a replica of MySQL or MariaDB, which accepts writes by default. MariaDB and the versions
-// of MySQL use different words.
+// of MySQL use different words. MySQL shows nothing to a user without rights on the server, so that user passes.
 
 // ifPrimary continues the refusal, because a primary that has a source can look like a replica.
 const ifPrimary = ". If this server is the table's primary, list the table in replicate_ignore_table, " +

@@ -55,7 +55,7 @@ func sendToGroup(ctx context.Context, log *msglog.Log, id, group string) error {
 }
 
 // TestLargeGateway runs one msglog.Gateway for 100,000 inboxes, behind PgBouncer, while devices come and go.
-// It logs the figures of docs/use/messaging.md. Then writers are killed and a node is lost. Each device must
+// It logs its voids and delays. Then writers are killed and a node is lost. Each device must
 // get exactly its inbox's messages, and the gateway must fall idle.
 func TestLargeGateway(t *testing.T) {
 	testenv.Long(t)
