@@ -302,7 +302,7 @@ func (s *inspection) checkCutover() {
 		if failure := n.Report.GetCutoverFailure(); failure != "" {
 			s.add(Problem{
 				Kind: CutoverFailing, Node: n.Id, Bad: true, Command: "seqctl cutover",
-				Why: "Other keys are served. docs/use/cutover.md lists the remedies.",
+				Why: "Other keys are served. docs/use/replace-redis.md lists the remedies.",
 			}, "%s refuses the keys of the cutover: %s", n.Id, failure)
 		}
 	}

@@ -23,8 +23,7 @@ import (
 
 const metricsIntro = "# Metrics\n\n" +
 	"Each node serves these at `/metrics` on its HTTP port, along with the standard `go_*` and `process_*` metrics. " +
-	"Some appear only once they have a value. See [monitoring](../operate/monitoring.md) for alerts and the " +
-	"[glossary](../start/concepts.md#glossary) for the terms in their names.\n"
+	"Some appear only once they have a value. See [monitoring](../operate/monitoring.md) for the alerts.\n"
 
 type metric struct {
 	kind, help string

@@ -20,10 +20,14 @@ type page struct {
 	blocks [][]string
 }
 
-func (s *shell) openPage(name string) *page {
+func (s *shell) pageText(name string) string {
 	text, err := os.ReadFile("../../../" + name)
 	s.must(err)
-	p := &page{s: s, text: string(text)}
+	return string(text)
+}
+
+func (s *shell) openPage(name string) *page {
+	p := &page{s: s, text: s.pageText(name)}
 	p.blocks = regexp.MustCompile("(?s)```(?:sh|console)\n(.*?)```").FindAllStringSubmatch(p.text, -1)
 	s.Cleanup(func() {
 		if len(p.blocks) > 0 && !s.Failed() {
@@ -60,14 +64,14 @@ func (n *network) followReadme() {
 	dev := n.find(readme.next(), `go run \./cmd/(seqsvr [^#]+)`)
 	call, reply, _ := strings.Cut(strings.TrimPrefix(readme.next(), "$ "), "\n")
 	n.run("mount -t tmpfs none /dev/shm")
-	for _, line := range []string{dev, n.find(n.openPage("docs/operate/deployment.md").text, "(seqsvr run --data [^`]+)`")} {
+	for _, line := range []string{dev, n.find(n.pageText("docs/operate/deployment.md"), "(seqsvr run --data [^`]+)`")} {
 		server := n.start(line)
 		awaitReady(server)
 		n.run(call, reply)
 		stop(server)
 	}
 
-	n.run(n.find(n.openPage("docs/start/first-cluster.md").text, `(?m)^(seqsvr init .*)$`))
+	n.run(n.find(n.pageText("docs/start/first-cluster.md"), `(?m)^(seqsvr init .*)$`))
 	for i := 1; i <= 3; i++ { // start runs each node's create command.
 		n.nodes = append(n.nodes, n.start(on(fmt.Sprint("10.0.0.", i), fmt.Sprintf("seqsvr run --config cluster/n%d/seqsvr.yaml", i))))
 	}

@@ -33,7 +33,7 @@ show the current phase and the next step.
   back    Redis allocates again, from the next number
   end     disconnect from Redis
 
-An interrupted step can be repeated. See docs/use/cutover.md for the conditions.
+An interrupted step can be repeated. See docs/use/replace-redis.md for the conditions.
 The Redis password is read from REDIS_PASSWORD.`,
 		Example: `  seqctl cutover start --redis 10.0.0.5:6379 --pattern 'seq:*'
   seqctl cutover
