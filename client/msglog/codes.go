@@ -66,11 +66,12 @@ func (l *Log) isLocked(err error) bool {
 	return c.state == "55P03" || slices.Contains([]int{1205, 3572, sqliteBusy}, c.number)
 }
 
-// isRejection reports whether the database has refused a row for its values: by a type, a constraint or a trigger.
+// isRejection reports whether the database has refused a run's row for its values: by a type, a constraint or a trigger.
 //
 // The application drops such a message, so a fault of the whole table must not count. A NULL is such a fault, because the
-// columns of an entry are nullable. So are a missing partition, and an exhausted sequence (2200H).
-func (l *Log) isRejection(err error) bool {
+// columns of an entry are nullable. So are a missing partition, and an exhausted sequence (2200H, or a duplicate of the
+// largest INT). So is a duplicate key that changes with each attempt, because it comes from a sequence that is behind the table.
+func (l *Log) isRejection(err error, r *run) bool {
 	if _, ok := errors.AsType[fenceError](err); ok {
 		return false
 	}
@@ -78,13 +79,15 @@ func (l *Log) isRejection(err error) bool {
 	switch l.cfg.Dialect {
 	case MySQL:
 		// The numbers are those of a truncated value, an incorrect value and a CHECK, which have no SQLSTATE of their own.
-		return c.hasState("22", "23", "45") && c.number != 1048 || slices.Contains([]int{1265, 1366, 3819}, c.number) ||
+		ofTable := c.number == 1048 || mentions(err, "Duplicate entry '2147483647'", "Duplicate entry '4294967295'")
+		return c.hasState("22", "23", "45") && !ofTable || slices.Contains([]int{1265, 1366, 3819}, c.number) ||
 			mentions(err, "max_allowed_packet", "packet for query is too large")
 	case SQLite:
 		return c.number == sqliteTooBig || c.number == sqliteConstraint && !mentions(err, "NOT NULL constraint failed")
 	}
 	tooLarge := c.state == "54001" || c.state == "54000" && mentions(err, "index row")
-	ofTable := c.hasState("23502", "2200H") || c.state == "23514" && mentions(err, "no partition of relation")
+	keyChanges := c.state == "23505" && r.suspect == r.messages[r.next()[0]].Entry && !reflect.DeepEqual(err, r.why) // Only a field has the key.
+	ofTable := keyChanges || c.hasState("23502", "2200H") || c.state == "23514" && mentions(err, "no partition of relation")
 	return tooLarge || c.hasState("22", "23", "P0001") && !ofTable
 }
 

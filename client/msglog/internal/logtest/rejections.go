@@ -49,6 +49,7 @@ func (d Database) rejectedEntries(t *testing.T) {
 		"a conflict is reported last":  strict.conflictBesideRejection,
 		"a key that the space refuses": strict.badKey,
 		"a broken table rejects none":  strict.brokenTable,
+		"a sequence rejects none":      strict.brokenSequence,
 		"one row costs one void":       strict.oneVoid,
 		"consumers keep their order":   strict.consumers,
 	} {
@@ -134,6 +135,20 @@ func (s strict) brokenTable() {
 	if err := s.appends("open open", entry("a", "1"), entry("a", "2")); errors.Is(err, client.ErrInvalidArgument) {
 		s.Errorf("got %v", err)
 	}
+}
+
+// Rows were copied with their values of a serial column, so its sequence is behind the table, or is exhausted.
+func (s strict) brokenSequence() {
+	const insert = "INSERT INTO messages (conversation, seq, last_seq, created_ms, id) "
+	switch s.cfg.Dialect {
+	case msglog.PostgreSQL:
+		Exec(s, s.db, "ALTER TABLE messages ADD id BIGSERIAL UNIQUE", insert+"SELECT 'old', n, n, 0, n FROM generate_series(1, 1000) n")
+	case msglog.MySQL:
+		Exec(s, s.db, "ALTER TABLE messages ADD id INT AUTO_INCREMENT UNIQUE", insert+"VALUES ('old', 1, 1, 0, 2147483647)")
+	case msglog.SQLite:
+		return // Only its primary key can be serial.
+	}
+	_ = s.appends("open open", entry("a", "1"), entry("a", "2"))
 }
 
 func (s strict) oneVoid() {
