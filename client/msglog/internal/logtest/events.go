@@ -63,6 +63,7 @@ func (d Database) runEvents(t *testing.T) {
 	db := d.Open(t)
 	for name, test := range map[string]func(room){
 		"each void is reported once":    room.voidEvents,
+		"the hook may use the pool":     func(r room) { r.hookQueries(d) },
 		"a stalled room is reported":    room.stalled,
 		"a long wait is logged":         room.loggedWait,
 		"an outage is not blamed on it": func(r room) { r.outage(d) },
@@ -87,6 +88,22 @@ func (r room) voidEvents() {
 	events.await(r.T, "", len(want))
 	if got := events.matching(""); !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
 		r.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func (r room) hookQueries(d Database) {
+	r.db = d.Open(r)
+	r.db.SetMaxOpenConns(1)
+	queried := new(journal)
+	r.cfg.OnEvent = func(e msglog.Event) {
+		ctx, cancel := context.WithTimeout(r.Context(), Timeout/8)
+		defer cancel()
+		fmt.Fprint(queried, e.Kind, " ", r.db.PingContext(ctx))
+	}
+	r.append("b", 2, 2)
+	r.reads(0, "2:b")
+	if len(queried.matching("voided <nil>")) != 1 {
+		r.Errorf("got %q", queried.matching(""))
 	}
 }
 
