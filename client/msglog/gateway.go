@@ -252,6 +252,7 @@ func (g *Gateway) forget(s *Subscription) (wasLast bool) {
 	s.fail(ErrRemoved)
 	delete(s.conv.subs, s)
 	if s.device != nil {
+		s.err = ErrRemoved // An earlier error would pass for that of a later Add.
 		delete(s.device.subs, s.conv.name)
 	}
 	if len(s.conv.subs) > 0 || g.convs[s.conv.name] != s.conv { // See refuse.

@@ -1,6 +1,8 @@
 package msglog
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"testing"
@@ -108,6 +110,21 @@ func TestDevicesThatTakeNothingHoldBoundedMemoryAndStopNobody(t *testing.T) {
 	}
 	if g.unreadBytes != 0 {
 		t.Errorf("%d bytes outlive their subscriptions", g.unreadBytes)
+	}
+}
+
+func TestDeviceGetsNoErrorOfARemovedConversation(t *testing.T) {
+	g := manualGateway()
+	g.ctx = t.Context()
+	device, _ := g.Subscribe(nil)
+	s := g.join(1, 1)[0]
+	s.device, s.conv.subs = device, map[*Subscription]struct{}{s: {}}
+	s.fail(ErrCursorAhead)
+	s.Remove()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if name, _, err := device.Next(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("%q got %v", name, err)
 	}
 }
 
