@@ -35,7 +35,8 @@ func (g *Guard) Redeem(c Caller, ticket string, now time.Time) *Login {
 	}
 	if user, issued, ok := g.index.Load().verify(ticket, now); ok {
 		g.mu.Lock()
-		if !issued.Before(g.started) && issued.After(g.revoked[user]) {
+		// The uptime is monotonic. A start time would lock everybody out after the wall clock is set back.
+		if now.Sub(issued) <= now.Sub(g.started) && issued.After(g.revoked[user]) {
 			c.User = user
 		}
 		g.mu.Unlock()

@@ -31,3 +31,15 @@ func TestALogoutEndsItsTicketAndNoLaterOrForeignOne(t *testing.T) {
 		}
 	}
 }
+
+func TestALoginWorksAfterTheWallClockWasSetBack(t *testing.T) {
+	g := NewGuard()
+	g.Learn(listOf(t, adminUser, User{Name: "ann", Role: Read, Token: HashToken("a")}))
+	now := stepped(t, g.started.Add(time.Minute), -8*time.Hour)
+	for age, user := range map[time.Duration]string{time.Second: "ann", 2 * time.Minute: ""} {
+		ticket := g.Login(Caller{}, "a").Ticket(now.Add(-age))
+		if got := g.Redeem(Caller{}, ticket, now).User(); got != user {
+			t.Errorf("a minute after the start, a ticket of age %v is %q's, want %q", age, got, user)
+		}
+	}
+}
