@@ -177,6 +177,9 @@ func (p *initPlan) check() error {
 	if err := p.findDirectory(); err != nil {
 		return err
 	}
+	if err := p.checkJoinPorts(); err != nil {
+		return err
+	}
 	for i, host := range p.hosts {
 		p.hosts[i] = strings.TrimSpace(host)
 		if err := nodeaddr.CheckHost(strings.TrimPrefix(p.hosts[i], "*.")); err != nil {

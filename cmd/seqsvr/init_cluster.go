@@ -55,6 +55,17 @@ func (p *initPlan) findDirectory() error {
 	return nil
 }
 
+// checkJoinPorts catches an address that was copied from seqctl status or from the setting stores.
+func (p *initPlan) checkJoinPorts() error {
+	servers, _ := cli.ReadAdminEnv(p.envPath()) // Nodes can be added without that file.
+	for _, text := range servers.FirstSet {
+		if addr, err := nodeaddr.Parse(text); err == nil && slices.Contains(p.join, addr.Store()) {
+			return cli.Usagef("--join: %s is the store's own port, which derives from the client port: write %s", addr.Store(), addr)
+		}
+	}
+	return nil
+}
+
 // addServers adds the new nodes to the admin/env file. Those of a further Set come last, so that
 // seqctl prefers the first Set while the new one is not registered yet.
 func (p *initPlan) addServers() error {

@@ -130,6 +130,7 @@ func TestInitWritesSeparateTiers(t *testing.T) {
 	}
 	expect(t, 0, "init --chat --stores st1=h1,st2=h2,st3=h3 --allocs a1=h1,a2=h4:8100 --data disk --out c",
 		"storesvr create --config c/st3/storesvr.yaml", "allocsvr --config c/a2/allocsvr.yaml")
+	expect(t, 2, "init --allocs a3=h5 --join h1,h2:7110 --out c", "--join: h2:7110 is the store's own port", "write h2:7100")
 	expect(t, 0, "init --stores st4=h5 --join h1,h2 --out c", "seqctl --server h1:7110,h2:7110 nodes add-store st4 --raft h5:7120 --addr h5:7110")
 	expect(t, 2, "init --set s2 --stores st5=h5 --allocs a3=h6 --out c", "--stores: h5:7100 is a node of the first Set")
 	expect(t, 0, "init --set s2 --stores st5=h4:8100 --allocs a3=h2 --out c", "seqctl set create s2 --stores h4:8110")
