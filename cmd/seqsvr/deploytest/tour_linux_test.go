@@ -50,7 +50,9 @@ func TestTourShowsWhatItsPageSays(t *testing.T) {
 		awaitReady(dev)
 		n.followConsole(p.next()) // max_seq
 		n.followConsole(p.next()) // the route table
-		n.run(p.next())
+		// Either AllocSvr may own the key, so the page must not rely on the one at the default address.
+		servers := n.run("{\n" + p.next() + "\n} >/dev/null; printenv SEQ_SERVER")
+		n.settings = append(n.settings, "SEQ_SERVER="+strings.TrimSpace(servers))
 		n.followConsole(p.next()) // the gap
 		n.followConsole(p.next()) // the migration
 		stop(dev)
