@@ -92,7 +92,7 @@ so a store at HOST, which means HOST:7100, listens on 7110, 7120 and 7190.`,
 	fs.StringSliceVar(&stores, "stores", nil, "separate StoreSvrs, each NAME=HOST[:CLIENT_PORT]; three or five for fault tolerance")
 	fs.StringSliceVar(&allocs, "allocs", nil, "separate AllocSvrs, each NAME=HOST[:CLIENT_PORT]; two or more for fault tolerance")
 	fs.StringVar(&p.out, "out", "", "directory to write to")
-	fs.StringVar(&p.data, "data", "/var/lib/seqsvr", "directory on each machine for data and backups; a relative one is inside the node's folder")
+	fs.StringVar(&p.data, "data", "/var/lib/seqsvr", "directory on each machine for data and backups; a relative one is inside the node's folder, but is written as an absolute path for --stores and --allocs")
 	fs.StringVar(&p.backupURL, "backup-url", "", "s3://BUCKET/FOLDER to which the nodes upload their backups; added nodes and Sets inherit it")
 	fs.StringVar(&p.cluster, "cluster", config.DefaultCluster, "name of the cluster")
 	fs.StringSliceVar(&p.hosts, "hosts", nil, "more names or IP addresses for all node certificates, such as a load balancer's")
