@@ -72,7 +72,7 @@ func (k *userIndex) verify(ticket string, now time.Time) (user string, issued ti
 func (k *userIndex) ticket(u *User, issued time.Time) string {
 	text := fmt.Sprintf("%s:%d", u.Name, issued.UnixNano())
 	h := hmac.New(sha256.New, k.key[:])
-	fmt.Fprintf(h, "ticket %s ", text)
+	fmt.Fprintf(h, "ticket issued %s ", text)
 	h.Write(u.Token[:])
 	return text + ":" + hex.EncodeToString(h.Sum(nil))
 }
