@@ -88,6 +88,7 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 		cached = nil
 		c.routes.hub.Replace(&router.Table{})
 	}
+	c.routes.provisional.Store(cached != nil && o.clusterID == "")
 	if cached == nil {
 		err := c.firstRoutes(ctx)
 		if err != nil && o.offlineStart && err.Kind == KindUnavailable && !errors.Is(ctx.Err(), context.Canceled) {

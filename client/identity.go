@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -55,7 +56,26 @@ func (r *routes) expectedID() string {
 
 // Nodes that start without their volumes form a closed cluster with a new ID, which issues nothing. An application
 // that starts beside them must work once the real cluster is back. Routes from a node that does not serve therefore
-// bind the client only provisionally, until a call or a watch has had a result.
+// bind the client only provisionally, until a call or a watch has had a result. So do cached routes, which an earlier
+// process may have got from such a node.
+
+var errMoved = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "the client has changed clusters since it sent the request")
+
+// bind must precede the use of a result. moves is the value of routes.moves from before the request was sent. bind
+// refuses the late result of a cluster that the client has left, because the next one may issue the same number.
+func (r *routes) bind(moves uint32) error {
+	if r.provisional.Load() {
+		r.binding.Lock()
+		defer r.binding.Unlock()
+		if r.moves.Load() == moves {
+			r.provisional.Store(false)
+		}
+	}
+	if r.moves.Load() != moves {
+		return errMoved
+	}
+	return nil
+}
 
 func (r *routes) noteFirstTable(pb *seqpb.RouteTable) {
 	if r.opts.clusterID == "" && !r.hub.Load().Known() {
@@ -93,10 +113,23 @@ func (r *routes) leaveProvisional(seeds []string, clusterID string) bool {
 		if err != nil {
 			continue
 		}
-		if t, err := router.FromDelta(d); err == nil && r.provisional.CompareAndSwap(true, pb.Provisional) {
-			r.hub.Replace(t)
-			return true
+		if t, err := router.FromDelta(d); err == nil {
+			return r.moveTo(t, pb.Provisional)
 		}
 	}
 	return false
+}
+
+// moveTo takes another cluster's table, unless a result has bound the client meanwhile.
+func (r *routes) moveTo(t *router.Table, provisional bool) bool {
+	r.binding.Lock()
+	defer r.binding.Unlock()
+	if !r.provisional.Load() {
+		return false
+	}
+	// In this order, a request that has read the new count names the new cluster, and bind cannot miss the move.
+	r.hub.Replace(t)
+	r.moves.Add(1)
+	r.provisional.Store(provisional)
+	return true
 }

@@ -7,6 +7,7 @@ import (
 	"log"
 	"log/slog"
 	"maps"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +17,8 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/sets"
 )
 
 var discardLog = client.WithLogger(slog.New(slog.DiscardHandler))
@@ -43,6 +46,16 @@ func (r *repointed) point(addrs ...string) {
 	for _, addr := range addrs {
 		r.moved.Store(addr, true)
 	}
+}
+
+// replace stops the old cluster, and gives its addresses to the other one.
+func (r *repointed) replace() {
+	r.point(threeSeeds...)
+	r.old.change(func() {
+		for _, n := range r.old.nodes {
+			n.down = true
+		}
+	})
 }
 
 func (r *repointed) at(addr string) *fakeCluster {
@@ -152,12 +165,7 @@ func TestWaitingCallFailsOnceItsClusterHasBeenReplaced(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRepointed()
 			c := r.client(t, discardLog, client.WithClusterID(pin), client.WithBudget(time.Hour))
-			r.point(threeSeeds...)
-			r.old.change(func() {
-				for _, n := range r.old.nodes {
-					n.down = true
-				}
-			})
+			r.replace()
 			began := time.Now()
 			if _, err := c.Alloc(t.Context(), client.UID(0)); !errors.Is(err, client.ErrWrongCluster) || time.Since(began) > 3*time.Second {
 				t.Errorf("with the ID %q: %v after %v", pin, err, time.Since(began))
@@ -192,12 +200,7 @@ func TestClosedSetBindsAClientOnlyOnceItHasGivenAResult(t *testing.T) {
 				r.old.provisional = true
 				cl := r.client(t, discardLog, client.WithClusterID(c.pin), client.WithBudget(time.Hour))
 				c.use(t, cl)
-				r.point(threeSeeds...)
-				r.old.change(func() {
-					for _, n := range r.old.nodes {
-						n.down = true
-					}
-				})
+				r.replace()
 				if _, err := cl.Alloc(t.Context(), key); !errors.Is(err, c.want) {
 					t.Fatalf("got %v, want %v", err, c.want)
 				}
@@ -216,6 +219,76 @@ func TestClosedSetBindsAClientOnlyOnceItHasGivenAResult(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCachedRoutesOfAClosedSetBindNoClient(t *testing.T) {
+	cache := client.WithRouteCache(filepath.Join(t.TempDir(), "routes"))
+	synctest.Test(t, func(t *testing.T) {
+		r := newRepointed()
+		r.old.provisional = true
+		first := r.client(t, discardLog, cache)
+		synctest.Wait()
+		testenv.Must(t, first.Close())
+		c := r.client(t, discardLog, cache, client.WithBudget(time.Hour))
+		succeeds(c.Gaps(t.Context(), client.UID(0)))(t) // It connects to the owner, but binds no client.
+		r.replace()
+		if work(t, c, 1); c.Routes().ClusterID != "id-2" {
+			t.Errorf("the client uses %s", c.Routes().ClusterID)
+		}
+	})
+}
+
+func TestLateNumberOfAClusterThatTheClientHasLeftIsNotDelivered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, key, held := newRepointed(), client.UID(0), make(chan struct{})
+		r.old.provisional = true
+		r.old.nodes["a:1"].held = held
+		c := r.client(t, discardLog)
+		checkSeeds := func() { // A list of gaps binds no client.
+			_, _ = c.Gaps(t.Context(), key)
+			synctest.Wait()
+		}
+		checkSeeds()
+		time.Sleep(time.Minute)
+		late := make(chan int64)
+		go func() {
+			result, _ := c.Alloc(t.Context(), key)
+			late <- result.First
+		}()
+		synctest.Wait()
+		r.point(threeSeeds...)
+		checkSeeds()
+		close(held)
+		if first, next := <-late, work(t, c, 1); next <= first || c.Routes().ClusterID != "id-2" {
+			t.Errorf("got %d, and then %d from %s", first, next, c.Routes().ClusterID)
+		}
+	})
+}
+
+func TestWatchBesideAClosedSetFindsItsSpaceInTheRealCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, key := newRepointed(), client.Name("conv", "room")
+		r.old.provisional = true
+		for _, n := range r.old.nodes {
+			n.fail = func(string) seqpb.Code { return seqpb.Code_CODE_NOT_READY }
+		}
+		r.other.change(func() {
+			r.other.Spaces[1].ID = 7
+			r.other.Map = sets.Single(r.other.Set, r.other.Spaces)
+			r.other.Counters["conv/room"] = 500
+			r.other.Push()
+		})
+		c := r.client(t, discardLog)
+		w := c.NewWatch()
+		defer w.Close()
+		testenv.Must(t, w.Add(key))
+		time.Sleep(time.Second)
+		r.replace()
+		time.Sleep(time.Minute)
+		if got, _ := drain(t, w); got[key] != 500 {
+			t.Errorf("got %v from %s", got, c.Routes().ClusterID)
+		}
+	})
 }
 
 func TestWatchAloneNoticesAnotherCluster(t *testing.T) {

@@ -112,7 +112,8 @@ func (h *watchHub) step(before, t *router.Table) (next time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now, rerouted := time.Now(), before != nil && before != t
-	restored := rerouted && t.LastRestore() > before.LastRestore()
+	// The cluster that follows a provisional one may number its spaces differently, as a restored one may.
+	restored := rerouted && (t.LastRestore() > before.LastRestore() || t.ClusterID != before.ClusterID)
 	if restored {
 		h.forgetValues(t)
 	}

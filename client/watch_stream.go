@@ -39,6 +39,7 @@ type keyStream struct {
 	node   *node
 	ctx    context.Context
 	stop   context.CancelCauseFunc
+	moves  uint32 // for routes.bind
 
 	// keys has the keys that are still wanted, by their indexes. added is the next index.
 	keys  map[uint32]*watchedKey
@@ -64,6 +65,7 @@ func (t *watchTarget) open(keys []*watchedKey, move *watchMove) {
 	h := t.hub
 	s := &keyStream{target: t, node: h.c.pool.get(t.addr), keys: make(map[uint32]*watchedKey, len(keys))}
 	s.ctx, s.stop = context.WithCancelCause(h.c.base)
+	s.moves = h.c.routes.moves.Load()
 	var req *seqpb.WatchKeysRequest
 	if move == nil {
 		req = s.attach(keys)
@@ -196,7 +198,9 @@ func (s *keyStream) apply(m *seqpb.KeyValues, editor frames.KeyStream) error {
 		notify.Ring(h.wake)
 	}
 	if len(m.Index) > 0 {
-		h.c.routes.provisional.Store(false)
+		if err := h.c.routes.bind(s.moves); err != nil {
+			return err
+		}
 	}
 	for j, i := range m.Index {
 		if k := s.keys[i]; k != nil {
