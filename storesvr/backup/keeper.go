@@ -45,6 +45,8 @@ type Keeper struct {
 	from Replica
 	// when a postponed backup was last logged
 	postponed time.Time
+	// path of the backup that GiveWay last found damaged
+	damaged string
 	// These are the header and path of the newest backup that existed when this process started.
 	inherited     Heading
 	inheritedFile string

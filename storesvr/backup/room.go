@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -55,7 +56,7 @@ func (k *Keeper) makeRoom(bytes uint64) error {
 }
 
 // GiveWay deletes the oldest backup if that frees space for the store, and reports whether it has. The newest
-// backup stays, and so does every file that the newest one does not replace.
+// backup stays, and so does every file that the newest one does not replace. A damaged backup replaces none.
 func (k *Keeper) GiveWay() bool {
 	k.mu.Lock()
 	newest := k.file
@@ -65,9 +66,26 @@ func (k *Keeper) GiveWay() bool {
 	}
 	replaced, _ := k.replacedBy(newest) // An unreadable backup replaces nothing.
 	replaced = slices.DeleteFunc(replaced, func(name string) bool { return name == filepath.Base(newest) })
-	if len(replaced) == 0 || os.Remove(filepath.Join(k.cfg.Dir, replaced[0])) != nil {
+	if len(replaced) == 0 || !k.intact(newest) || os.Remove(filepath.Join(k.cfg.Dir, replaced[0])) != nil {
 		return false
 	}
 	k.cfg.Logger.Warn("an old backup was deleted early, because the store needs its space: set backup_dir to another disk", zap.String("file", replaced[0]))
 	return true
+}
+
+// intact reads a whole backup. It remembers a damaged one, because a tight disk is checked every second.
+func (k *Keeper) intact(path string) bool {
+	if path == k.damaged {
+		return false
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	if _, err = Read(f, nil); errors.Is(err, ErrNotOne) {
+		k.damaged = path
+		k.cfg.Logger.Warn("no old backup is deleted, because the newest one is damaged", zap.String("file", path), zap.Error(err))
+	}
+	return err == nil
 }

@@ -61,13 +61,14 @@ func TestSkippedOrInterruptedBackupLeavesNoFile(t *testing.T) {
 func TestOldBackupsGiveWayToTheStoreButTheNewestStays(t *testing.T) {
 	for name, c := range map[string]struct {
 		// fit is how many files the disk has room for.
-		fit, want int
-		shared    bool
+		fit, want       int
+		shared, damaged bool
 	}{
-		"enough room":  {fit: 9, want: 4, shared: true},
-		"a tight disk": {fit: 3, want: 2, shared: true},
-		"a full disk":  {fit: 0, want: 1, shared: true},
-		"another disk": {fit: 0, want: 4},
+		"enough room":             {fit: 9, want: 4, shared: true},
+		"a tight disk":            {fit: 3, want: 2, shared: true},
+		"a full disk":             {fit: 0, want: 1, shared: true},
+		"another disk":            {fit: 0, want: 4},
+		"a damaged newest backup": {fit: 0, want: 4, shared: true, damaged: true},
 	} {
 		dir := t.TempDir()
 		synctest.Test(t, func(t *testing.T) {
@@ -87,6 +88,11 @@ func TestOldBackupsGiveWayToTheStoreButTheNewestStays(t *testing.T) {
 			before := k.files()
 			foreign := filepath.Join(dir, "s1-n2-20000101T000000Z.seqbackup")
 			testenv.Must(t, os.WriteFile(foreign, nil, 0o600))
+			if c.damaged { // Its head stays valid.
+				newest := filepath.Join(dir, before[len(before)-1])
+				whole, err := os.ReadFile(newest)
+				testenv.Must(t, errors.Join(err, os.Truncate(newest, int64(len(whole)-1))))
+			}
 			fit.Store(int64(c.fit))
 			synctest.Sleep(2 * coveragePoll) // long before the next backup
 			if _, err := os.Stat(foreign); err != nil || len(before) != 4 || !slices.Equal(k.files(), before[4-c.want:]) {
