@@ -14,12 +14,9 @@ const clusterHeader = "Seqsvr-Cluster-Id"
 // one's. It runs before authorization, because the other cluster's token is not valid here, and the
 // caller should try its next address instead of giving up.
 func (a *API) checkCluster(w http.ResponseWriter, r *http.Request) *problem {
-	var own string
-	if a.cfg.Dialer.Cluster != nil {
-		own = a.cfg.Dialer.Cluster.ClusterID()
-	}
-	if own != "" && !a.bindsTooEarly(r) {
-		w.Header().Set(clusterHeader, own)
+	own := a.clusterID()
+	if !a.bindsTooEarly(r) {
+		a.nameCluster(w)
 	}
 	switch expected := r.Header.Get(clusterHeader); {
 	case expected == "" || expected == own:
@@ -38,9 +35,22 @@ func (a *API) checkCluster(w http.ResponseWriter, r *http.Request) *problem {
 	}
 }
 
-// bindsTooEarly reports whether a response must not name the cluster. A client stays with the cluster of its first
-// response with status 200, which a closed Set gives too, for routes or for a list of keys that have all failed. The
-// path /v1/ binds nobody, and lets a client of another cluster find out where its addresses lead.
+func (a *API) clusterID() string {
+	if a.cfg.Dialer.Cluster == nil {
+		return ""
+	}
+	return a.cfg.Dialer.Cluster.ClusterID()
+}
+
+func (a *API) nameCluster(w http.ResponseWriter) {
+	if own := a.clusterID(); own != "" {
+		w.Header().Set(clusterHeader, own)
+	}
+}
+
+// bindsTooEarly reports whether a response must not name the cluster, unless it has a result. A client stays with the
+// cluster of its first response with status 200, which a closed Set gives too, for routes or for a list of keys that
+// have all failed. The path /v1/ binds nobody, and lets a client of another cluster find out where its addresses lead.
 func (a *API) bindsTooEarly(r *http.Request) bool {
 	return r.Header.Get(clusterHeader) == "" && r.URL.Path != "/v1/" && a.cfg.Provisional != nil && a.cfg.Provisional()
 }

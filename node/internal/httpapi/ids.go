@@ -29,6 +29,7 @@ func (a *API) newIDs(x *exchange) (any, error) {
 		return nil, status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "above %.40q: want an integer from 0 to 2^62", q.Above)
 	}
 	x.Waits(traffic.Forward) // The generators take their numbers as any client does.
+	x.hasResult = true
 	return a.cfg.Ids.New(x.Context(), &seqpb.NewIdsRequest{
 		Kind: x.r.PathValue("kind"), Count: q.Count, Space: q.Space, Time: q.Time, Conversation: q.Conversation,
 		Name: q.Name, Above: above,

@@ -129,6 +129,7 @@ func (x *exchange) run(result func(key string, it *dispatch.Item) any) (any, err
 // results builds the response. The callback gets a successful key's index in x.keys and in x.Items.
 func (x *exchange) results(result func(i, item int) any) (any, error) {
 	if x.single {
+		x.hasResult = true
 		return result(0, 0), x.Err()
 	}
 	all := results{Results: make([]any, len(x.keys))}
@@ -137,7 +138,7 @@ func (x *exchange) results(result func(i, item int) any) (any, error) {
 			all.Results[i] = failedKeyOf(x.keys[i], err)
 			all.Failed++
 		} else {
-			all.Results[i] = result(i, item)
+			all.Results[i], x.hasResult = result(i, item), true
 		}
 	}
 	for i, err := range x.refused {

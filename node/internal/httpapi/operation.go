@@ -20,6 +20,8 @@ type exchange struct {
 	query url.Values
 	// numbers is the form of sequence numbers that the caller has requested: "number", "string", or "" for neither.
 	numbers string
+	// hasResult is set if the handler's body has a counter's value or an ID.
+	hasResult bool
 	keySet
 }
 
@@ -56,6 +58,9 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 			return err
 		})
 		a.announceRoutes(w) // Only now, because the request may have waited for a new leader.
+		if err == nil && x.hasResult && w.Header().Get(clusterHeader) == "" {
+			a.nameCluster(w) // A node that is starting serves too, after a wait or through another node.
+		}
 		if a.cfg.Pipeline.Congested(op) {
 			w.Header().Set("Seqsvr-Congested", "1")
 		}

@@ -1,0 +1,40 @@
+package httpapi_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/client/clienttest"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
+	"github.com/seqsvr/seqsvr/node/internal/httpapi"
+)
+
+type clusterID string
+
+func (id clusterID) ClusterID() string { return string(id) }
+
+func TestProvisionalNodeNamesItsClusterOnlyWithAResult(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := clienttest.Start(t, 1)
+		sdk := cluster.Client(t)
+		cluster.Fail(client.UID(2), client.KindNotReady)
+		api := httpapi.New(httpapi.Config{
+			Client: func(context.Context) (*client.Client, error) { return sdk, nil },
+			Dialer: rpc.Dialer{Cluster: clusterID("id-1")}, Provisional: func() bool { return true },
+		})
+		for body, want := range map[string]string{
+			`{"key":"1"}`: "id-1", `{"keys":["1","2"]}`: "id-1", `{"key":"2"}`: "", `{"keys":["2"]}`: "",
+		} {
+			w := httptest.NewRecorder()
+			api.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "http://127.0.0.1/v1/alloc", strings.NewReader(body)))
+			if got := w.Header().Get("Seqsvr-Cluster-Id"); got != want {
+				t.Errorf("%s: the response names cluster %q, want %q: %s", body, got, want, w.Body)
+			}
+		}
+	})
+}
