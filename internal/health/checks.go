@@ -174,8 +174,8 @@ func (s *inspection) checkQuorum() {
 		}
 		s.add(Problem{
 			Kind: NoQuorum, Bad: true, Command: "seqctl nodes",
-			Why: "Such stores may not vote. Start a majority with their latest data, or follow " + status.QuorumRunbook +
-				". If all are empty, seqsvr health on a node says what their bootstrap waits for.",
+			Why: "Such stores may not vote. Start a majority with their latest data, or use seqsvr recover as in " + status.QuorumRunbook +
+				"; " + status.CountersAdvice + ". If all are empty, seqsvr health on a node says what their bootstrap waits for.",
 		}, "Set %s has no quorum: %d of %d stores run on empty or stale data (%s)%s", s.Name, len(recovering), len(s.Stores), strings.Join(recovering, ", "), unreachable)
 		return
 	}

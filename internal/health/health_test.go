@@ -2,6 +2,7 @@ package health
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -95,6 +96,9 @@ func TestProblemsAreReportedMostSevereFirst(t *testing.T) {
 			got = append(got, p.What)
 			if p.Kind == "" || p.Why == "" || p.Command == "" {
 				t.Errorf("%s: %+v says not what to do", c.name, p)
+			}
+			if p.Kind == NoQuorum && (!strings.Contains(p.Why, "seqsvr recover") || !strings.Contains(p.Why, "--counters")) {
+				t.Errorf("%s: %q lacks the manual's command", c.name, p.Why)
 			}
 		}
 		if !slices.Equal(got, c.want) {

@@ -94,7 +94,7 @@ func findCause(ctx context.Context, a *app.App) (cause string, certain bool) {
 	return brief.Join(suspected, "\n"), false
 }
 
-const quorumRemedy = "start a majority with their latest data, or follow " + status.QuorumRunbook
+const quorumRemedy = "start a majority with their latest data, or use seqsvr recover as in " + status.QuorumRunbook
 
 // serverAnswers holds what the nodes in --server answered to a status request.
 type serverAnswers struct {
