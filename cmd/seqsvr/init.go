@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -17,6 +16,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/files"
+	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 	"github.com/seqsvr/seqsvr/node/config"
@@ -212,7 +212,7 @@ func (p *initPlan) checkReachable() error {
 }
 
 func (p *initPlan) printNextSteps(w io.Writer) {
-	path := func(names ...string) string { return shellQuote(filepath.Join(p.out, filepath.Join(names...))) }
+	path := func(names ...string) string { return shell.Quote(filepath.Join(p.out, filepath.Join(names...))) }
 	fmt.Fprintf(w, "Copy each node's folder to its machine, and start it there:\n\n")
 	for _, n := range p.nodes {
 		file := path(n.Name, n.configFile())
@@ -232,12 +232,12 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 	}
 	fmt.Fprintf(w, "\nThen check the cluster:\n\n  . %s\n  seqctl status\n\n", path(adminDir, "env"))
 	if p.set != "" && len(p.join) == 0 {
-		fmt.Fprintf(w, "Register the Set, and then move keys to it with seqctl set balance:\n\n  seqctl set create %s --stores %s\n\n", p.set, shellQuote(strings.Join(storeAddrs(p.stores()), ",")))
+		fmt.Fprintf(w, "Register the Set, and then move keys to it with seqctl set balance:\n\n  seqctl set create %s --stores %s\n\n", p.set, shell.Quote(strings.Join(storeAddrs(p.stores()), ",")))
 	}
 	for _, n := range p.nodes {
 		if n.nodeKind == storeNode && len(p.join) > 0 {
 			fmt.Fprintf(w, "Add %s to its Set, and later to the setting stores of that Set's AllocSvrs:\n\n  seqctl --server %s nodes add-store %[1]s --raft %[3]s --addr %s\n\n",
-				n.Name, shellQuote(strings.Join(p.joinedStores(), ",")), shellQuote(n.Addr.Raft()), shellQuote(n.Addr.Store()))
+				n.Name, shell.Quote(strings.Join(p.joinedStores(), ",")), shell.Quote(n.Addr.Raft()), shell.Quote(n.Addr.Store()))
 		}
 	}
 	if p.newCluster() {
@@ -251,13 +251,4 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 	if combined && len(p.join) > 0 {
 		fmt.Fprintf(w, "\nIf the cluster began as a single node, set join in that node's %s afterwards.\n", configFile)
 	}
-}
-
-var shellSafe = regexp.MustCompile(`^[\w./:,-]+$`)
-
-func shellQuote(s string) string {
-	if shellSafe.MatchString(s) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

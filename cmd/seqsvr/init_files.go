@@ -17,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/files"
+	"github.com/seqsvr/seqsvr/internal/shell"
 )
 
 const (
@@ -197,6 +198,6 @@ func (p *initPlan) adminFolder(ca *certs.Authority) (folder, error) {
 		return nil, err
 	}
 	dir, err := filepath.Abs(filepath.Join(p.out, adminDir))
-	env := fmt.Appendf(nil, adminEnv, shellQuote(dir), shellQuote(strings.Join(clientAddrs(p.allocs()), ",")))
+	env := fmt.Appendf(nil, adminEnv, shell.Quote(dir), shell.Quote(strings.Join(clientAddrs(p.allocs()), ",")))
 	return folder{"admin.crt": pem.Cert, "admin.key": pem.Key, "env": env}, err
 }
