@@ -154,6 +154,10 @@ func Start(cfg Config) (_ *Server, err error) {
 	starting, started := context.WithTimeout(ctx, startupWait)
 	s.starting, s.started = starting.Done(), started
 	s.guard.Starting = s.starting
+	s.guard.Closed = func() bool {
+		sv := s.serving.Load()
+		return sv != nil && sv.Closed() != nil
+	}
 	if cfg.DataDir != "" {
 		s.wg.Go(func() { saveRoutes(ctx, filepath.Join(cfg.DataDir, routesFile), s.hub, table, log) })
 	}

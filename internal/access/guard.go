@@ -20,6 +20,8 @@ type Guard struct {
 	// Starting, if not nil, is closed when the node has started. Until then, Await blocks callers.
 	// Set this field before the node opens its ports.
 	Starting <-chan struct{}
+	// Closed, if not nil, reports whether the node's Set is closed. Set this field like Starting.
+	Closed func() bool
 
 	index   atomic.Pointer[userIndex]
 	started time.Time
@@ -108,6 +110,9 @@ func (g *Guard) set(u Users, from source) {
 }
 
 var errNotReady = &DeniedError{Code: seqpb.Code_CODE_NOT_READY, Text: "this node has not received the user list from the stores yet (seqsvr health on it says why)"}
+
+// errUsersMayBeMissing is retryable, so that an application outlasts nodes that have started without their volumes.
+var errUsersMayBeMissing = &DeniedError{Code: seqpb.Code_CODE_NOT_READY, Text: "the credentials match no user, but this Set is closed, so its user list may be empty or outdated"}
 
 // Ready returns a retryable error until the stores have confirmed the user list.
 func (g *Guard) Ready() error {
@@ -280,6 +285,8 @@ func (l *Login) May(r Rule) error {
 		return errNotReady
 	case s.role >= r.Role && (r.Scope != Whole || s.user == nil || !s.user.restricted()):
 		return nil
+	case s.unknown && l.guard.Closed != nil && l.guard.Closed():
+		return errUsersMayBeMissing
 	case len(s.by.users.List) == 0:
 		return &DeniedError{Code: seqpb.Code_CODE_UNAUTHORIZED, NeedsLogin: true, Text: "there are no users yet, so this needs a certificate (seqctl certs client makes one)"}
 	case s.unknown:

@@ -231,3 +231,29 @@ func TestClientCertificateAuthenticatesUser(t *testing.T) {
 		}
 	}
 }
+
+// Nodes that start without their volumes know only the initial administrator.
+func TestOnlyAnOpenSetRefusesAnUnknownTokenForGood(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	for _, closed := range []bool{true, false} {
+		ca := certstest.New(t, "prod")
+		c, err := Start(Options{
+			Name: ca.Cluster(), Dir: MemoryDir(t), Stores: 1, Allocs: 1, LeaseTTL: LeaseTTL,
+			Store: func(s *node.StoreConfig) { s.Certs, s.InitialAdmin, s.FoundClosed = ca.Own(s.ID), "admin", closed },
+			Alloc: func(a *node.AllocConfig) { a.Certs = ca.Own(a.Node) },
+		})
+		must(t, err)
+		t.Cleanup(c.Kill)
+		testenv.Eventually(t, time.Minute, "the node to learn the state of its Set", func() bool {
+			return c.Alloc(0).Guard().Ready() == nil && c.Alloc(0).Guard().Closed() == closed
+		})
+		sdk, err := client.Dial(within(t, 3*time.Second), c.Addrs(), client.WithTLS(ca.Client()), client.WithToken("seq_of_the_real_cluster"), client.WithOfflineStart())
+		if closed {
+			must(t, err)
+			sdk.Close()
+		} else if !errors.Is(err, client.ErrUnauthorized) {
+			t.Errorf("an open Set answers with %v", err)
+		}
+	}
+}
