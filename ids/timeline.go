@@ -185,6 +185,12 @@ func (l *timeline) reserve(c *cursor, from *ownedMinute, number int64) func(cont
 		if err != nil {
 			return err
 		}
+		if l.ranged {
+			// While it waited, the client may have left a closed cluster for the real one, which has its own range.
+			if now, err := l.workers.ownWorkers(); err != nil || now.firstCounter != workers.firstCounter || now.size != workers.size {
+				return err // Without an error, the caller reserves again.
+			}
+		}
 		m.share = reserved
 		// Prefetch the next worker number 15 to 30 s into the minute, at random, to spread the
 		// load. Wait at least a second, so that short-lived processes do not waste a number.

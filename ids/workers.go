@@ -19,9 +19,6 @@ func (p pool) ownWorkers() (pool, error) {
 	if !ok {
 		return p, nil
 	}
-	if err := checkCounter(counter); err != nil { // A client that has not connected yet does not know the range.
-		return p, err
-	}
 	from, to := counter.SnowflakeWorkers()
 	counters := p.size / p.perCounter
 	if from >= to || to > all || from*counters%all != 0 || to*counters%all != 0 {

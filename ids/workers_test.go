@@ -52,3 +52,27 @@ func TestAClusterHandsOutExactlyItsOwnWorkers(t *testing.T) {
 		}
 	})
 }
+
+// replacedCluster has all workers until its first allocation, which a cluster with a narrower range answers.
+type replacedCluster struct{ rangedCluster }
+
+func (c *replacedCluster) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
+	c.from, c.to = 128, 256
+	return c.rangedCluster.Alloc(ctx, key, n)
+}
+
+func TestAWorkerLiesInTheRangeOfTheClusterThatHasAnswered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		layout := Twitter
+		layout.Epoch = layout.Epoch.AddDate(-20, 0, 0) // The bubble's clock starts in 2000.
+		g, err := NewSnowflake(&replacedCluster{rangedCluster{to: 1024, counters: map[string]uint64{}}}, "orders", layout)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer g.Close()
+		id, err := g.Next(t.Context())
+		if parts, _ := layout.Parse(id); err != nil || parts.Worker < 128 || parts.Worker >= 256 {
+			t.Errorf("worker %d, %v; want one of 128 to 255", parts.Worker, err)
+		}
+	})
+}
