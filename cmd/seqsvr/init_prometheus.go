@@ -48,8 +48,8 @@ func (p *initPlan) prometheusFolder(caCert []byte) folder {
 	return f
 }
 
-// addPrometheusTargets adds the new nodes to the folder of the first run. Up to release 0.7.0, that
-// wrote none.
+// addPrometheusTargets adds the new nodes to the folder of the first run, unless the operator has
+// moved that folder away.
 func (p *initPlan) addPrometheusTargets() error {
 	dir := filepath.Join(p.out, adminDir, prometheusDir)
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
