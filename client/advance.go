@@ -139,7 +139,7 @@ func (c *Client) sendAdvance(ctx context.Context, conn frames.Conn, batch []*op,
 			k.key.appendTo(k.id, k.space, &req.Uids, &req.Names)
 		}
 	}
-	moves := c.routes.moves.Load()
+	clusterID := c.routes.hub.Load().ClusterID
 	rep, err := conn.Advance(ctx, req)
 	if err != nil {
 		return err
@@ -155,7 +155,7 @@ func (c *Client) sendAdvance(ctx context.Context, conn frames.Conn, batch []*op,
 	}
 	for i, k := range batch {
 		if k.reply.tookMs = rep.TookMs; k.succeeded() {
-			if err := c.routes.bind(moves); err != nil {
+			if err := c.routes.bind(clusterID); err != nil {
 				return err
 			}
 			out[k.index].Before, out[k.index].Current = int64(rep.Before[i]), int64(rep.Current[i])

@@ -61,17 +61,17 @@ func (r *routes) expectedID() string {
 
 var errMoved = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "the client has changed clusters since it sent the request")
 
-// bind must precede the use of a result. moves is the value of routes.moves from before the request was sent. bind
+// bind must precede the use of a result. clusterID is that of the route table from before the request was sent. bind
 // refuses the late result of a cluster that the client has left, because the next one may issue the same number.
-func (r *routes) bind(moves uint32) error {
+func (r *routes) bind(clusterID string) error {
 	if r.provisional.Load() {
 		r.binding.Lock()
 		defer r.binding.Unlock()
-		if r.moves.Load() == moves {
+		if r.hub.Load().ClusterID == clusterID {
 			r.provisional.Store(false)
 		}
 	}
-	if r.moves.Load() != moves {
+	if r.hub.Load().ClusterID != clusterID {
 		return errMoved
 	}
 	return nil
@@ -127,9 +127,8 @@ func (r *routes) moveTo(t *router.Table, provisional bool) bool {
 	if !r.provisional.Load() {
 		return false
 	}
-	// In this order, a request that has read the new count names the new cluster, and bind cannot miss the move.
+	// In this order, bind cannot miss the move.
 	r.hub.Replace(t)
-	r.moves.Add(1)
 	r.provisional.Store(provisional)
 	return true
 }

@@ -31,10 +31,9 @@ type routes struct {
 	pool    *pool
 	ids     requestIDs
 	seeds   seedCheck
-	// provisional is set while the client may still change clusters, and moves counts those changes. binding
+	// provisional is set while the client may still change clusters. binding
 	// orders a change and the first result; see identity.go.
 	provisional atomic.Bool
-	moves       atomic.Uint32
 	binding     sync.Mutex
 
 	// sets maps names to *setState. lastSet is the entry that was added last. In a cluster of one Set, lastSet saves

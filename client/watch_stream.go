@@ -39,7 +39,8 @@ type keyStream struct {
 	node   *node
 	ctx    context.Context
 	stop   context.CancelCauseFunc
-	moves  uint32 // for routes.bind
+	// clusterID is for routes.bind.
+	clusterID string
 
 	// keys has the keys that are still wanted, by their indexes. added is the next index.
 	keys  map[uint32]*watchedKey
@@ -65,7 +66,7 @@ func (t *watchTarget) open(keys []*watchedKey, move *watchMove) {
 	h := t.hub
 	s := &keyStream{target: t, node: h.c.pool.get(t.addr), keys: make(map[uint32]*watchedKey, len(keys))}
 	s.ctx, s.stop = context.WithCancelCause(h.c.base)
-	s.moves = h.c.routes.moves.Load()
+	s.clusterID = h.c.routes.hub.Load().ClusterID
 	var req *seqpb.WatchKeysRequest
 	if move == nil {
 		req = s.attach(keys)
@@ -198,7 +199,7 @@ func (s *keyStream) apply(m *seqpb.KeyValues, editor frames.KeyStream) error {
 		notify.Ring(h.wake)
 	}
 	if len(m.Index) > 0 {
-		if err := h.c.routes.bind(s.moves); err != nil {
+		if err := h.c.routes.bind(s.clusterID); err != nil {
 			return err
 		}
 	}
