@@ -482,7 +482,9 @@ func TestExampleProgramRunsOnSQLiteAndPostgreSQL(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	run := func(t *testing.T, args ...string) {
-		out, err := exec.Command(program, args...).CombinedOutput()
+		cmd := exec.Command(program, args...)
+		cmd.Stderr = t.Output()
+		out, err := cmd.Output()
 		if text := string(out); err != nil || !strings.HasPrefix(text, "4 unread\n2: ") || strings.Count(text, "Hello") != 4 || !strings.HasSuffix(text, "\n0 unread\n") {
 			t.Errorf("%v:\n%s", err, out)
 		}
