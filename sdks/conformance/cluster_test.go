@@ -104,7 +104,7 @@ func startCluster(t *testing.T, bin string, size int) *testCluster {
 // startFailoverCluster starts three nodes with the default timeouts, each with its own group ID.
 func startFailoverCluster(t *testing.T, bin string) *testCluster {
 	t.Helper()
-	return startClusterIn(t, cluster.MemoryDir(t), bin, 3, 4001)
+	return startClusterIn(t, cluster.MemoryDir(t), bin, 3, 4001, "--redis-databases=0=uid+conv")
 }
 
 func startClusterIn(t *testing.T, dir, bin string, size int, firstGroup uint32, flags ...string) *testCluster {
