@@ -99,22 +99,15 @@ func (r *routes) leaveProvisional(seeds []string, clusterID string) bool {
 	}
 	r.mu.Unlock()
 	for _, seed := range seeds {
-		var pb *seqpb.RouteTable
+		var reply routesReply
 		ctx, cancel := context.WithTimeout(r.base, seedCheckTimeout)
 		err := r.pool.use(seed, func(c frames.Conn) (err error) {
-			pb, err = c.GetRoutes(ctx, &seqpb.RoutesRequest{Cluster: r.opts.cluster})
+			reply, err = r.getRoutes(ctx, c, &seqpb.RoutesRequest{Cluster: r.opts.cluster})
 			return err
 		})
 		cancel()
-		if err != nil || pb.ClusterId != clusterID {
-			continue
-		}
-		d, err := router.ParseDelta(pb)
-		if err != nil {
-			continue
-		}
-		if t, err := router.FromDelta(d); err == nil {
-			return r.moveTo(t, pb.Provisional)
+		if err == nil && reply.table.ClusterID == clusterID {
+			return r.moveTo(reply.table, reply.provisional)
 		}
 	}
 	return false

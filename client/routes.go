@@ -222,38 +222,46 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.frames.dialer.Limits().Extend(fetchTimeout))
 	defer cancel()
 	return r.pool.use(addr, func(c frames.Conn) error {
-		d, t, err := r.getRoutes(ctx, c, &seqpb.RoutesRequest{Cluster: r.cluster(), Set: set})
+		reply, err := r.getRoutes(ctx, c, &seqpb.RoutesRequest{Cluster: r.cluster(), Set: set})
 		if err != nil {
 			return err
 		}
-		if id := r.expectedID(); id != "" && t.ClusterID != id {
-			return fmt.Errorf("it belongs to the cluster with ID %s, not %s: check the address", t.ClusterID, id)
+		if id := r.expectedID(); id != "" && reply.table.ClusterID != id {
+			return fmt.Errorf("it belongs to the cluster with ID %s, not %s: check the address", reply.table.ClusterID, id)
 		}
 		replace := set == "" && r.replace.Swap(false)
 		if replace {
-			r.hub.Replace(t)
+			r.hub.Replace(reply.table)
 			return nil
 		}
-		return r.hub.Merge(d)
+		return r.hub.Merge(reply.delta)
 	})
 }
 
-// getRoutes returns the reply to a request for routes, both as an update and as a table.
-func (r *routes) getRoutes(ctx context.Context, c frames.Conn, q *seqpb.RoutesRequest) (d router.Delta, t *router.Table, err error) {
+// routesReply is the reply to a request for routes, both as an update and as a table.
+type routesReply struct {
+	delta       router.Delta
+	table       *router.Table
+	provisional bool
+}
+
+func (r *routes) getRoutes(ctx context.Context, c frames.Conn, q *seqpb.RoutesRequest) (reply routesReply, err error) {
 	pb, err := c.GetRoutes(ctx, q)
-	if err == nil {
-		d, err = router.ParseDelta(pb)
+	if err != nil {
+		return reply, err
 	}
-	if err == nil {
-		t, err = router.FromDelta(d)
+	reply.provisional = pb.Provisional
+	if reply.delta, err = router.ParseDelta(pb); err != nil {
+		return reply, err
 	}
-	if err == nil && q.Cluster != "" && t.Cluster != q.Cluster {
-		err = fmt.Errorf("it serves cluster %q, not %q: check the address", t.Cluster, q.Cluster)
+	if reply.table, err = router.FromDelta(reply.delta); err != nil {
+		return reply, err
 	}
-	if err == nil {
-		r.noteFirstTable(pb)
+	if q.Cluster != "" && reply.table.Cluster != q.Cluster {
+		return reply, fmt.Errorf("it serves cluster %q, not %q: check the address", reply.table.Cluster, q.Cluster)
 	}
-	return d, t, err
+	r.noteFirstTable(pb)
+	return reply, nil
 }
 
 // candidates lists the servers to ask for routes, in order of preference. AllocSvrs come
