@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/wire/stack"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -471,19 +472,10 @@ func (k *hotCall) detach() context.Context {
 		c.waiting <- struct{}{}
 	}
 	c.wg.Go(func() {
-		growStack(0)
+		stack.Grow()
 		c.read()
 	})
 	return k.waits
-}
-
-// growStack grows a new goroutine's stack once, while it is cheap to copy,
-// instead of several times in the middle of a request. Reading the clock alone takes 5 KiB.
-//
-//go:noinline
-func growStack(i int) byte {
-	var frame [12 << 10]byte
-	return frame[i]
 }
 
 func (k *hotCall) finish(err error) {

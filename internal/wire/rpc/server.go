@@ -26,6 +26,7 @@ import (
 	seqstatus "github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/wire/commitstream"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
+	"github.com/seqsvr/seqsvr/internal/wire/stack"
 	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -209,7 +210,7 @@ func (s *Server) beginCall() bool {
 func (s *Server) middleware(lim *limits, guard *access.Guard, metrics Metrics) endpoint.Middleware {
 	return func(next endpoint.Endpoint) endpoint.Endpoint {
 		return func(ctx context.Context, req, resp any) error {
-			growStack(0)
+			stack.Grow() // Kitex starts a goroutine for nearly every call.
 			if !s.beginCall() {
 				return encodeStatus(ErrStopping).Err()
 			}
