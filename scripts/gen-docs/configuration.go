@@ -15,7 +15,7 @@ const configurationIntro = "# Configuration\n\n" +
 	"`--config` (`lease_ttl`), in that order of precedence. Secrets are not accepted as flags. " +
 	"Durations look like `300ms` or `2s`; lists are YAML sequences or comma-separated.\n\n" +
 	"`--check-config` validates the settings, loads the certificates, tests the directories and prints each value with its source. Unknown keys in the file are errors, " +
-	"and environment variables that resemble a setting cause a warning. See [deployment](../operate/deployment.md) for sample files.\n"
+	"and environment variables that resemble a setting cause a warning. [`seqsvr init`](../operate/deployment.md#bootstrap-a-cluster) writes the files of a cluster.\n"
 
 const tableHeader = "| Setting | Type | Default | Description |\n|---|---|---|---|\n"
 
