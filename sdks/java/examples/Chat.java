@@ -20,7 +20,7 @@ import java.util.Scanner;
 import java.util.stream.LongStream;
 
 /**
- * A chat on PostgreSQL, whose readers miss no message. docs/use/message-log-sql.md shows how to run it.
+ * A chat on PostgreSQL, whose readers miss no message. sdks/java/README.md shows how to run it.
  *
  * <pre>
  * Chat.java send SPACE ROOM...    stores each line "ID TEXT" of its input in the rooms, and prints its numbers

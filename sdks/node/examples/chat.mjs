@@ -1,4 +1,4 @@
-// A chat on PostgreSQL, whose readers miss no message. docs/use/message-log-sql.md shows how to run it.
+// A chat on PostgreSQL, whose readers miss no message. sdks/node/README.md shows how to run it.
 //
 //   chat.mjs send SPACE ROOM...    stores each line "ID TEXT" of its input in the rooms, and prints its numbers
 //   chat.mjs load SPACE ROOM       stores all those lines in one room, in order and in batches
