@@ -4,7 +4,10 @@ import (
 	"context"
 	"path/filepath"
 	"slices"
+	"time"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -38,6 +41,7 @@ func (c *Cluster) restartStore(m *member[*node.Store]) error {
 	if m.set != setName(0) {
 		directory = c.StoreAddrs()
 	}
+	awaitFree(m.rpcAddr)
 	ln, err := c.info.listen(m.id + "/rpc")
 	if err != nil {
 		return err
@@ -50,4 +54,18 @@ func (c *Cluster) RestartAlloc(n int) error {
 	m := c.allocs[n]
 	m.kill()
 	return c.startAlloc(m, m.redisAddr, m.httpAddr)
+}
+
+// awaitFree waits for up to two seconds until a stopped node's addresses are free. A child that this process
+// has just forked keeps the closed listeners open until it executes its program.
+func awaitFree(addrs ...string) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	for _, addr := range addrs {
+		for addr != "" && !nodeaddr.IsFreePort(addr) {
+			if !notify.Pause(ctx, readyPoll) {
+				return
+			}
+		}
+	}
 }
