@@ -144,7 +144,8 @@ func (i *info) unlock() error {
 	if i.lock == nil {
 		return nil
 	}
-	err := i.lock.Close()
+	// Closing alone would leave the lock to a forked child that has not executed its program yet.
+	err := errors.Join(unix.Flock(int(i.lock.Fd()), unix.LOCK_UN), i.lock.Close())
 	i.lock = nil
 	return err
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -40,4 +42,16 @@ func TestRestartedNodesKeepTheirAddressesWhileProcessesStart(t *testing.T) {
 		}
 	}
 	must(t, c.WaitReady(t.Context()))
+}
+
+func TestDirectoryUnlocksWhileAForkedChildHasTheDescriptor(t *testing.T) {
+	dir := t.TempDir()
+	for range 2 {
+		i, err := lockDir(dir, 1, 1)
+		must(t, err)
+		inherited, err := unix.Dup(int(i.lock.Fd()))
+		must(t, err)
+		t.Cleanup(func() { _ = unix.Close(inherited) })
+		must(t, i.unlock())
+	}
 }

@@ -220,7 +220,8 @@ func (r *File) Close(remove bool) error {
 			err = nil
 		}
 	}
-	err = errors.Join(err, r.unmap(), r.f.Close())
+	// Closing alone would leave the lock to a forked child that has not executed its program yet.
+	err = errors.Join(err, r.unmap(), unix.Flock(int(r.f.Fd()), unix.LOCK_UN), r.f.Close())
 	r.f, r.mem, r.unmap, r.size = nil, nil, nil, 0
 	return err
 }

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestPathStaysLockedWhileFileIsArchivedAndReplaced(t *testing.T) {
@@ -33,6 +35,24 @@ func TestPathStaysLockedWhileFileIsArchivedAndReplaced(t *testing.T) {
 		}
 		if r.Name() != path || r.Deleted() {
 			t.Fatalf("the locked file %s is not at the path", r.Name())
+		}
+	}
+}
+
+func TestCloseUnlocksWhileAForkedChildHasTheDescriptor(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "arena")
+	for range 2 {
+		r := NewFile(path, 1<<16)
+		if err := r.Lock(); err != nil {
+			t.Fatal(err)
+		}
+		inherited, err := unix.Dup(int(r.f.Fd()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = unix.Close(inherited) })
+		if err := r.Close(false); err != nil {
+			t.Fatal(err)
 		}
 	}
 }
