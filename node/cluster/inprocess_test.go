@@ -111,6 +111,7 @@ func TestCountersContinueAfterRestartOnOtherPorts(t *testing.T) {
 	}
 	stop(t, c)
 	for name, addr := range c.info.data.Addrs {
+		awaitFree(addr)
 		ln, err := net.Listen("tcp", addr)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
