@@ -52,6 +52,9 @@ func (n *Node) learnUsers() (confirmed bool) {
 	return true
 }
 
+// Guard returns Config.Guard, which authorizes calls to this node.
+func (n *Node) Guard() *access.Guard { return n.cfg.Guard }
+
 // ClusterID returns the cluster's ID. It returns "" before the store has bootstrapped or joined a
 // Set, and always if Config.Guard is nil.
 func (n *Node) ClusterID() string {

@@ -130,9 +130,11 @@ func TestRestoreOfAClosedSetSparesTheOpenOneThatIsAhead(t *testing.T) {
 
 func TestRestoreTurnsLoginsOffOnlyWithItsOwnFlag(t *testing.T) {
 	t.Parallel()
-	server, dir := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC, t.TempDir()
+	nodes := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1})
+	server, dir := nodes.Endpoints().RPC, t.TempDir()
 	file, login := filepath.Join(dir, "b"), " --token-file "+filepath.Join(dir, "token")
 	expectRun(t, server, "", "user add root --role admin --out "+filepath.Join(dir, "token"), 0)
+	nodes.AwaitUsers(t)
 	expectRun(t, server, "", "backup "+file+login, 0)
 	c, err := recovery.ReadNamed(t.Context(), file, io.Discard)
 	testenv.Must(t, err)

@@ -89,13 +89,16 @@ func TestRestoreRefusesWhatCouldRepeatNumbers(t *testing.T) {
 
 func TestOnlyAnonymousCanBeRemovedAsTheLastUser(t *testing.T) {
 	t.Parallel()
-	server, token := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC, filepath.Join(t.TempDir(), "token")
+	c := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1})
+	server, token := c.Endpoints().RPC, filepath.Join(t.TempDir(), "token")
 	expectRun(t, server, "", "user add root --role admin --out "+token, 0)
 	asRoot := "--token-file " + token + " user "
 	expectRun(t, server, "", asRoot+"remove root", 1, "is the last user")
 	expectRun(t, server, "", asRoot+"add anonymous --role admin", 0)
 	expectRun(t, server, "", asRoot+"remove root", 0)
+	c.AwaitUsers(t)
 	expectRun(t, server, "", "user remove anonymous", 0)
+	c.AwaitUsers(t)
 	expectRun(t, server, "", "user list", 0, "no users")
 }
 

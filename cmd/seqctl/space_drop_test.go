@@ -145,7 +145,7 @@ func TestDropNeedsAnAdministratorAndIsAudited(t *testing.T) {
 	root := tokenFlag(t, tokenOf(t, server, "user add root --role admin"))
 	operator := tokenFlag(t, tokenOf(t, server, root+"user add ops --role operate"))
 	expectRun(t, server, "", root+"user add tenant --role allocate --space trial", 0)
-	testenv.Eventually(t, time.Minute, "the users", func() bool { return len(c.Alloc(0).Guard().Users().List) == 3 })
+	c.AwaitUsers(t)
 	expectRun(t, server, "", operator+"space drop trial --yes", 1, "admin")
 	expectRun(t, server, "", root+"space drop trial --yes", 1, `"tenant" is restricted`)
 	expectRun(t, server, "", root+"space list -o json", 0, `{"name":"trial","kind":"name","exact":false`)

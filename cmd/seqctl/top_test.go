@@ -44,9 +44,7 @@ func TestTopNamesTheFiveHottestKeysOfAZipfLoadAndTheirUser(t *testing.T) {
 	admin := tokenFlag(t, tokenOf(t, server, "user add root --role admin"))
 	reader := tokenOf(t, server, admin+"user add viewer --role read")
 	token := tokenOf(t, server, admin+"user add chat --role allocate")
-	for i := range 3 {
-		testenv.Eventually(t, time.Minute, "the users", func() bool { return len(c.Alloc(i).Guard().Users().List) == 3 })
-	}
+	c.AwaitUsers(t)
 	sdk, err := client.Dial(t.Context(), c.Addrs(), client.WithToken(token), client.WithBudget(time.Minute))
 	testenv.Must(t, err)
 	defer sdk.Close()

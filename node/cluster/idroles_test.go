@@ -17,9 +17,8 @@ func TestAboveStartsOnlyAnUnusedIDGenerator(t *testing.T) {
 	c := start(t, o)
 	u := usersOf(t, c.Endpoints().RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
-	testenv.Eventually(t, waitTimeout, "the node knows its first user", c.Alloc(0).Guard().HasUsers)
 	app := u.add(&seqpb.User{Name: "app", Role: "allocate"})
-	testenv.Eventually(t, waitTimeout, "the node knows its users", func() bool { return len(c.Alloc(0).Guard().Users().List) == 2 })
+	c.AwaitUsers(t)
 	for i, step := range []struct {
 		token, above string
 		allowed      bool

@@ -23,9 +23,8 @@ func TestRateLimitAppliesToEveryProtocol(t *testing.T) {
 	at, ctx := c.Endpoints(), within(t, 30*time.Second)
 	u := usersOf(t, at.RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
-	testenv.Eventually(t, waitTimeout, "the node knows its first user", c.Alloc(0).Guard().HasUsers)
 	slow := u.add(&seqpb.User{Name: "slow", Role: "allocate", Rate: 1})
-	testenv.Eventually(t, waitTimeout, "the node knows its users", func() bool { return len(c.Alloc(0).Guard().Users().List) == 2 })
+	c.AwaitUsers(t)
 
 	conn, err := rpc.Dialer{}.Seq(at.RPC)
 	must(t, err)

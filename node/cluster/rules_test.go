@@ -53,7 +53,9 @@ func TestEveryProtocolEnforcesAccessRules(t *testing.T) {
 	for r := access.Read; r < access.Admin; r++ {
 		logins = append(logins, login{r, u.add(&seqpb.User{Name: r.String(), Role: r.String()})})
 	}
-	logins[len(logins)-1].awaitKnown(t, p.Allocs[0].RPCAddr)
+	for _, node := range []*Process{p.Stores[0], p.Allocs[0]} {
+		logins[len(logins)-1].awaitKnown(t, node.RPCAddr)
+	}
 	for _, l := range logins {
 		t.Run(l.String(), func(t *testing.T) {
 			t.Parallel()

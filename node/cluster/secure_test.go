@@ -197,9 +197,7 @@ func TestClientCertificateAuthenticatesUser(t *testing.T) {
 			t.Fatalf("%s: %v, %v", u.Name, rep.GetRefusal(), err)
 		}
 	}
-	testenv.Eventually(t, waitTimeout, "the nodes know their users", func() bool {
-		return len(c.Alloc(0).Guard().Users().List) == 2 && len(c.Alloc(1).Guard().Users().List) == 2
-	})
+	c.AwaitUsers(t)
 	sdk, err := client.Dial(ctx, c.Addrs(), client.WithTLS(ann))
 	must(t, err)
 	defer sdk.Close()

@@ -15,7 +15,7 @@ const (
 	sharedMemoryMin = 2 << 30
 )
 
-// T is the subset of testing.TB that StartFor and MemoryDir use.
+// T is the subset of testing.TB that this package's test helpers use.
 type T interface {
 	Helper()
 	Fatal(args ...any)

@@ -38,13 +38,10 @@ func TestFollowersAuthorizeAndRedirectAdminRPCs(t *testing.T) {
 	u := usersOf(t, c.Endpoints().RPC)
 	u.token = u.add(&seqpb.User{Name: "admin", Role: "admin"})
 	reader := u.add(&seqpb.User{Name: "reader", Role: "read"})
-	testenv.Eventually(t, waitTimeout, "the follower rejects a reader", func() bool {
-		r, err := follower.Undrain(access.WithToken(ctx, reader), a1)
-		if err == nil && r.Refusal == nil {
-			t.Fatal("a reader undrained a node")
-		}
-		return err != nil && status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED
-	})
+	c.AwaitUsers(t)
+	if r, err := follower.Undrain(access.WithToken(ctx, reader), a1); status.CodeOf(err) != seqpb.Code_CODE_UNAUTHORIZED {
+		t.Errorf("Undrain as a reader: %v, %v", r, err)
+	}
 	r, err := follower.Undrain(access.WithToken(ctx, u.token), a1)
 	redirected("Undrain as admin", r.GetRefusal(), err)
 }

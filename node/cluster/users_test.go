@@ -63,19 +63,6 @@ func (u *users) remove(name string) {
 // waitTimeout bounds waits that normally take under a second, with room for a stalled machine.
 const waitTimeout = 10 * time.Second
 
-// awaitUsers waits until every node has learned of the given number of changes to the user list.
-func awaitUsers(t *testing.T, c *Cluster, changes uint64) {
-	t.Helper()
-	testenv.Eventually(t, waitTimeout, "the nodes of every Set know the users", func() bool {
-		for _, m := range c.allocs {
-			if m.node.Guard().Users().Version != changes {
-				return false
-			}
-		}
-		return true
-	})
-}
-
 // Just after the first user is created, a node may not know yet that logins are required. It must
 // still forward the caller's token to the leader.
 func TestNodeWithoutUserListForwardsCallerToken(t *testing.T) {
@@ -86,9 +73,8 @@ func TestNodeWithoutUserListForwardsCallerToken(t *testing.T) {
 	c := start(t, o)
 	u := usersOf(t, c.Endpoints().RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
-	guard := c.Alloc(0).Guard()
-	testenv.Eventually(t, waitTimeout, "the node knows its users", guard.HasUsers)
-	guard.Replace(access.Users{})
+	c.AwaitUsers(t)
+	c.Alloc(0).Guard().Replace(access.Users{})
 	u.add(&seqpb.User{Name: "im", Role: "allocate"})
 }
 
@@ -108,14 +94,14 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 	boss := u.add(&seqpb.User{Name: "boss", Role: "admin"})
 	im := u.add(&seqpb.User{Name: "im", Role: "allocate", Space: "conv", Prefix: "im:"})
 	alloc(t, old, 1)
-	awaitUsers(t, c, 3)
+	c.AwaitUsers(t)
 	u.token = boss
 	u.remove(access.Anonymous)
 	testenv.Eventually(t, waitTimeout, "who has not logged in is refused on an open connection", func() bool {
 		_, err := old.Alloc(ctx, client.UID(1))
 		return errors.Is(err, client.ErrUnauthorized)
 	})
-	awaitUsers(t, c, 4)
+	c.AwaitUsers(t)
 
 	t.Run("SDK", func(t *testing.T) {
 		if _, err := client.Dial(ctx, c.Addrs()); !errors.Is(err, client.ErrUnauthorized) {
@@ -268,7 +254,7 @@ func TestNodeUsesCachedUsersWhileStoresAreDown(t *testing.T) {
 	u := usersOf(t, c.Endpoints().RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
 	m := c.allocs[0]
-	testenv.Eventually(t, waitTimeout, "the node knows its user", m.node.Guard().HasUsers)
+	c.AwaitUsers(t)
 	c.stores[0].running = false
 	c.stores[0].node.Kill()
 	m.running = false
@@ -297,7 +283,7 @@ func TestEventLogRecordsOperatorActionsAndNodeEvents(t *testing.T) {
 	at := c.Endpoints()
 	u := usersOf(t, at.RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
-	testenv.Eventually(t, waitTimeout, "the node knows its user", c.Alloc(0).Guard().HasUsers)
+	c.AwaitUsers(t)
 	admin, err := rpc.Dialer{}.Admin(at.RPC)
 	must(t, err)
 	defer admin.Close()

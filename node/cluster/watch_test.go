@@ -158,7 +158,7 @@ func withUsers(t *testing.T, list ...*seqpb.User) (*Cluster, *users, map[string]
 	for _, user := range list {
 		tokens[user.Name] = u.add(user)
 	}
-	testenv.Eventually(t, waitTimeout, "the node knows its users", func() bool { return len(c.Alloc(0).Guard().Users().List) == 1+len(list) })
+	c.AwaitUsers(t)
 	return c, u, tokens
 }
 

@@ -89,9 +89,7 @@ func TestExampleOutlastsAMachineLossWithTLSAndAToken(t *testing.T) {
 	if err != nil || added.Refusal != nil {
 		t.Fatalf("UserAdd: %v, %v", added, err)
 	}
-	for i := range s.Servers {
-		testenv.Eventually(t, time.Minute, "the AllocSvr to learn of the user", c.Alloc(i).Guard().HasUsers)
-	}
+	c.AwaitUsers(t)
 
 	anonymous := s
 	anonymous.Token = ""

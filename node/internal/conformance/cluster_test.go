@@ -143,7 +143,7 @@ func (f *fixture) addUser(t *testing.T, u user, rate uint32) {
 	if err != nil || rep.Refusal != nil {
 		t.Fatal(rep, err)
 	}
-	f.awaitNodes(t, "user "+u.name, func(a *node.Alloc) bool { return a.Guard().Login(access.Caller{}, u.token()).User() == u.name })
+	f.AwaitUsers(t)
 }
 
 // keys returns n unused keys that all have the same owner, and that owner's address.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -28,9 +29,11 @@ func TestMain(m *testing.M) {
 	testenv.RemoveBinaries()
 }
 
-func addUser(t *testing.T, dialer rpc.Dialer, addr string) string {
+// addUser adds the first user, and returns its token once all nodes require a login. A client that
+// connects earlier has its AUTH refused, and may go on without a login.
+func addUser(t *testing.T, nodes []*cluster.Process) string {
 	t.Helper()
-	admin, err := dialer.Admin(addr)
+	admin, err := rpc.Dialer{}.Admin(nodes[0].RPCAddr)
 	must(t, err)
 	defer admin.Close()
 	token := access.NewToken()
@@ -38,6 +41,15 @@ func addUser(t *testing.T, dialer rpc.Dialer, addr string) string {
 	rep, err := admin.UserAdd(t.Context(), &seqpb.UserAddRequest{User: &seqpb.User{Name: "app", Role: "admin", TokenHash: hash[:]}})
 	if err != nil || rep.Refusal != nil {
 		t.Fatalf("adding a user: %v, %v", rep.GetRefusal(), err)
+	}
+	for _, node := range nodes {
+		conn, err := rpc.Dialer{}.Seq(node.RPCAddr)
+		must(t, err)
+		testenv.Eventually(t, waitTimeout, "the node to require a login", func() bool {
+			_, err := conn.GetRoutes(t.Context(), &seqpb.RoutesRequest{})
+			return status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED
+		})
+		conn.Close()
 	}
 	return token
 }
@@ -50,7 +62,7 @@ func startProcesses(t *testing.T) ([]*cluster.Process, string) {
 	p, err := cluster.StartProcesses(ctx, cluster.ProcessOptions{Bin: bin, Dir: cluster.MemoryDir(t), Allocs: 3, Sections: 16, Redis: true})
 	must(t, err)
 	t.Cleanup(p.Stop)
-	return p.Allocs, addUser(t, rpc.Dialer{}, p.Allocs[0].RPCAddr)
+	return p.Allocs, addUser(t, p.Allocs)
 }
 
 var faults = []struct {
