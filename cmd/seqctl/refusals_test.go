@@ -92,6 +92,7 @@ func TestOnlyAnonymousCanBeRemovedAsTheLastUser(t *testing.T) {
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1})
 	server, token := c.Endpoints().RPC, filepath.Join(t.TempDir(), "token")
 	expectRun(t, server, "", "user add root --role admin --out "+token, 0)
+	c.AwaitUsers(t)
 	asRoot := "--token-file " + token + " user "
 	expectRun(t, server, "", asRoot+"remove root", 1, "is the last user")
 	expectRun(t, server, "", asRoot+"add anonymous --role admin", 0)

@@ -29,6 +29,9 @@ func TestUnauthenticatedClientsUseBoundedMemory(t *testing.T) {
 	p := startProcesses(t, ProcessOptions{Stores: 1, Allocs: 1, Redis: true})
 	u := usersOf(t, p.Allocs[0].RPCAddr)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
+	for _, node := range []*Process{p.Stores[0], p.Allocs[0]} {
+		login{token: u.token}.awaitKnown(t, node.RPCAddr)
+	}
 	alloc, store := p.Allocs[0], p.Stores[0]
 	for _, c := range []struct {
 		name string

@@ -355,6 +355,14 @@ func startSmall(t *testing.T) *dev {
 	return d
 }
 
+// addUser adds a user, and returns its token once that is valid.
+func (d *dev) addUser(t *testing.T, adminToken, name, role string) string {
+	t.Helper()
+	token := d.seqctl(t, adminToken, "user", "add", name, "--role", role)
+	testenv.PauseForUsers(t.Context())
+	return token
+}
+
 func (d *dev) seqctl(t *testing.T, token string, args ...string) string {
 	t.Helper()
 	return seqctl(t, token, append([]string{"--server", d.server}, args...)...)
@@ -370,7 +378,7 @@ func (p page) holds(expression string) {
 
 func TestConsolePromptsForTokenWhenLoginIsRequired(t *testing.T) {
 	d := startSmall(t)
-	token := d.seqctl(t, "", "user", "add", "ann", "--role", "admin")
+	token := d.addUser(t, "", "ann", "admin")
 	p := d.open(t, "#overview")
 	p.sees("#login p", "needs a login")
 	p.sees("#login-help", "seqctl user add")

@@ -24,7 +24,7 @@ func (p page) find(space, name string) {
 func TestKeyScreenShowsTheNumberAfterALoginAndAfterItExpires(t *testing.T) {
 	d := startSmall(t)
 	d.seqctl(t, "", "--space", "conv", "alloc", "room", "-n", "30")
-	token := d.seqctl(t, "", "user", "add", "ann", "--role", "admin")
+	token := d.addUser(t, "", "ann", "admin")
 	p := d.open(t, "#key/conv/room")
 	p.sees("#login p", "needs a login")
 	p.holds(`document.querySelector("#pulse").textContent !== "Live" && !document.querySelector("#gaps").textContent`)

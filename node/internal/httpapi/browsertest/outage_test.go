@@ -20,7 +20,7 @@ func openProduction(t *testing.T, view string) (*production, page) {
 	for i := range c.nodes {
 		c.start(i)
 	}
-	token := c.shell(". ./admin/env; until seqctl status --check >/dev/null; do sleep 0.2; done; seqctl user add ann --role operate")
+	token := c.addUser("operate")
 	p := (&dev{address: c.console(0)}).open(t, view)
 	p.sees("#login p", "needs a login")
 	p.logIn(token)

@@ -18,7 +18,7 @@ func TestConsoleFitsAPhone(t *testing.T) {
 	needsBrowser(t)
 	d := startDev("--stores", "1", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
 	t.Cleanup(d.stop)
-	token := d.seqctl(t, "", "user", "add", "the-engineer-on-call", "--role", "admin")
+	token := d.addUser(t, "", "the-engineer-on-call", "admin")
 	p := d.open(t, "#try")
 	p.do(chromedp.EmulateViewport(390, 720))
 	p.sees("#login p", "needs a login")

@@ -12,6 +12,8 @@ import (
 
 	cdppage "github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // production is a cluster as seqsvr init writes it: three processes with TLS, logins and backups.
@@ -45,6 +47,14 @@ func (c *production) shell(script string) string {
 		c.Fatalf("%s: %v", script, err)
 	}
 	return strings.TrimSpace(string(out))
+}
+
+// addUser adds a user once the cluster is healthy, and returns its token once that is valid.
+func (c *production) addUser(role string) string {
+	c.Helper()
+	token := c.shell(". ./admin/env; until seqctl status --check >/dev/null; do sleep 0.2; done; seqctl user add ann --role " + role)
+	testenv.PauseForUsers(c.Context())
+	return token
 }
 
 func (c *production) start(i int) {
@@ -94,7 +104,7 @@ func TestConsoleOfProductionClusterFromHealthyToNoQuorum(t *testing.T) {
 
 	c.start(1)
 	c.start(2)
-	token := c.shell(". ./admin/env; until seqctl status --check >/dev/null; do sleep 0.2; done; seqctl user add ann --role read")
+	token := c.addUser("read")
 	p.sees("#login p", "needs a login")
 	p.look("production-login")
 	p.do(chromedp.KeyEvent("\x1b"))
