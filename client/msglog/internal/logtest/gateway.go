@@ -57,9 +57,12 @@ func (g *gateway) add(name any, cursor int64) *msglog.Subscription {
 	return s
 }
 
-func (g *gateway) append(name any, id string) {
-	_, err := g.writer.Append(g.ctx, g.room(name), id, nil)
+// append returns the message's number. With a short grace period, a test cannot predict it: if the writer
+// stalls, the gateway voids its number, and the writer takes another.
+func (g *gateway) append(name any, id string) int64 {
+	receipt, err := g.writer.Append(g.ctx, g.room(name), id, nil)
 	must(g, err)
+	return receipt.Seq
 }
 
 // abandon takes numbers, as a writer that then dies.
@@ -105,8 +108,7 @@ func (g *gateway) join(members int) (subs []*msglog.Subscription) {
 		subs = append(subs, g.add(i, 0))
 	}
 	last := g.add("last", 0)
-	g.append("last", "a")
-	g.expect(last, "1:a")
+	g.expect(last, fmt.Sprint(g.append("last", "a"), ":a"))
 	return subs
 }
 
@@ -133,14 +135,15 @@ func (d Database) gatewayDelivers(t *testing.T) {
 	g.append("room", "a")
 	phone, laptop := g.add("room", 0), g.add("room", 1)
 	g.expect(phone, "1:a")
-	g.append("room", "b")
+	b := g.append("room", "b")
 	g.abandon("room", 2)
-	g.append("room", "c")
-	g.expect(phone, "2:b 5:c")
-	g.expect(laptop, "2:b 5:c")
+	c := g.append("room", "c")
+	both := fmt.Sprintf("%d:b %d:c", b, c)
+	g.expect(phone, both)
+	g.expect(laptop, both)
 
 	// It passes abandoned numbers at the end, so that it can fall idle.
-	cursor := int64(5)
+	cursor := c
 	for _, n := range []int64{1, 32, 33, 10_000} {
 		g.abandon("room", n)
 		cursor += n
@@ -155,15 +158,15 @@ func (d Database) gatewayDelivers(t *testing.T) {
 
 	phone.Remove()
 	phone.Remove()
-	g.append("room", "d")
-	last := fmt.Sprint(cursor+1, ":d")
+	end := g.append("room", "d")
+	last := fmt.Sprint(end, ":d")
 	g.expect(laptop, last)
 	laptop.Remove()
 	g.expect(g.add("room", phone.Cursor()), last)
-	must(t, g.writer.Purge(g.ctx, g.room("room"), 5))
+	must(t, g.writer.Purge(g.ctx, g.room("room"), c))
 	g.expect(g.add("room", 1), "purged "+last)
 
-	ahead, open := g.add("room", cursor+2), g.add("quiet", 0)
+	ahead, open := g.add("room", end+1), g.add("quiet", 0)
 	if _, err := ahead.Next(g.ctx); !errors.Is(err, msglog.ErrCursorAhead) {
 		t.Errorf("a cursor beyond the end: %v", err)
 	}

@@ -25,8 +25,7 @@ func (d Database) hungFanOut(t *testing.T) {
 
 	// The abandoned number of another conversation is voided although nearly all others are locked.
 	g.abandon("other", 1)
-	g.append("other", "b")
-	g.expect(other, "2:b")
+	g.expect(other, fmt.Sprint(g.append("other", "b"), ":b"))
 	// A turn has one query, and up to 10 attempts of up to 6 statements. There is one turn a second, and the other
 	// conversation may add some.
 	if n, most := g.counted.statements.Load(), int64(61*(3+time.Since(began).Seconds())); n > most {
