@@ -143,6 +143,7 @@ func TestDropNeedsAnAdministratorAndIsAudited(t *testing.T) {
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, Spaces: spacesWithTrial()})
 	server := c.Endpoints().RPC
 	root := tokenFlag(t, tokenOf(t, server, "user add root --role admin"))
+	c.AwaitUsers(t)
 	operator := tokenFlag(t, tokenOf(t, server, root+"user add ops --role operate"))
 	expectRun(t, server, "", root+"user add tenant --role allocate --space trial", 0)
 	c.AwaitUsers(t)

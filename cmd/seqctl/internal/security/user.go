@@ -21,8 +21,9 @@ func UserCommand(a *app.App) *cobra.Command {
 		Long: `Manage users and their roles. Adding the first user turns authentication on for all
 callers. See docs/operate/security.md for how to do that without downtime.
 
-A change reaches the nodes within a second. A script must wait that long before it relies on one.`,
-		Example: `  seqctl user add ann --role admin --out ann.token
+A change reaches every connected node within a second. A script must wait that long
+before it relies on the change.`,
+		Example: `  seqctl user add ann --role admin --out ann.token && sleep 1
   seqctl --token-file ann.token user add im --role allocate --space chat --out im.token
   seqctl --token-file ann.token user list
   seqctl --token-file ann.token user remove im`,
