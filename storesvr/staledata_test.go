@@ -61,6 +61,10 @@ func TestSetStopsServingWhenAllocSvrHasNewerStateThanStores(t *testing.T) {
 		"an incarnation":                func(h *seqpb.Hello) { h.ResumeIncarnation++ },
 		"a session":                     func(h *seqpb.Hello) { h.ResumeSession = 77 },
 		"a session given out once more": func(h *seqpb.Hello) { h.ResumeSession = 2 },
+
+		"an incarnation, without a batch":                func(h *seqpb.Hello) { h.BatchSent, h.BatchAcked = 0, 0; h.ResumeIncarnation++ },
+		"a session, without a batch":                     func(h *seqpb.Hello) { h.BatchSent, h.BatchAcked, h.ResumeSession = 0, 0, 77 },
+		"a session given out once more, without a batch": func(h *seqpb.Hello) { h.BatchSent, h.BatchAcked, h.ResumeSession = 0, 0, 2 },
 	} {
 		t.Run(what, func(t *testing.T) {
 			simulate(t, 3, nil, func(t *testing.T, g *group) {
