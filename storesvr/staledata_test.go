@@ -87,6 +87,11 @@ func TestSetStopsServingWhenAllocSvrHasNewerStateThanStores(t *testing.T) {
 				if err != nil || !strings.Contains(rep.Sets[0].Closed, "old copy") {
 					t.Errorf("status: %+v %v", rep, err)
 				}
+				// A later witness is told the stored reason, on which the advice depends.
+				h.ResumeSession, h.Pass = 1<<40, g.leader().passOf(1<<40, h.Node)
+				if r := g.attach(h).refusal; !strings.Contains(r.GetMessage(), rep.Sets[0].Closed) {
+					t.Errorf("a later witness is told %+v", r)
+				}
 				// An AllocSvr that reconnects learns why the Set is out of service.
 				d := g.attach(hello("a2"))
 				testenv.Eventually(t, 5*time.Second, "the reason", func() bool { _, dir := d.lastReceived(); return strings.Contains(dir.GetClosed(), "seqctl reopen") })

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -29,17 +30,17 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 	}
 	id, from := terms.SessionID(h.ResumeSession), terms.Incarnation(h.ResumeIncarnation)
 	var ses *state.SessionState
-	var unknown string
+	var unknown, closed string
 	why, shows := "it has ended", false
 	if err := t.l.group.Read(func(st *state.State) {
 		shows = st.Meta.Genesis.Shows(h.Pass, id, h.Node)
-		unknown = unknownToStores(&st.Meta, h)
+		unknown, closed = unknownToStores(&st.Meta, h), st.Meta.Closed
 		if s := st.Meta.Sessions[id]; s != nil {
 			c := *s
 			ses = &c
 		}
-		if st.Meta.Closed != "" {
-			why = closedText(st.Meta.Closed)
+		if closed != "" {
+			why = closedText(closed)
 		}
 	}); err != nil {
 		return rep, err
@@ -50,7 +51,11 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 		// report data loss, which closes the Set.
 		return rep, notResumedf("node %q did not present the token of session %d", h.Node, id)
 	case unknown != "" && !t.l.cfg.Bugs.TrustOldStore:
-		reason := unknown + ": an old copy of their data was put back"
+		// A deposed leader does not know the sessions that its successor has given out.
+		if err := t.confirm(ctx); err != nil {
+			return rep, err
+		}
+		reason := cmp.Or(closed, unknown+": an old copy of their data was put back")
 		rep, err = t.l.group.Propose(ctx, state.Close{Reason: reason})
 		if err != nil {
 			return rep, err
@@ -78,8 +83,8 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 }
 
 // unknownToStores describes a session or an incarnation that a node has had, but that the stores never gave it, or
-// returns "". Neither is ever reused, so the stores' data must have been rolled back. That holds even if the node has
-// issued nothing: other nodes may have, and in an exact space this one would repeat their numbers.
+// returns "". The stores commit both before they give them out, so their data must have been rolled back. That matters
+// even if the node has issued nothing: other nodes may have, and in an exact space this one would repeat their numbers.
 func unknownToStores(m *state.Meta, h *seqpb.Hello) string {
 	id := terms.SessionID(h.ResumeSession)
 	switch ses := m.Sessions[id]; {
