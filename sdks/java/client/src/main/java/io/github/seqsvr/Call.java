@@ -193,11 +193,7 @@ final class Call<T> {
     }
 
     private synchronized void expire() {
-        long now = Threads.now();
-        if (entries != null) {
-            entries.forEach(entry -> entry.noteTimeout(now));
-        }
-        boolean refused = permit.isRefusedAtDeadline(now);
+        boolean refused = permit.isRefusedAtDeadline(Threads.now());
         String kind = refused ? "busy" : "unavailable";
         String message = refused ? OVERLOADED : "no node served the call within " + timeoutMillis + " ms";
         if (entries == null) {

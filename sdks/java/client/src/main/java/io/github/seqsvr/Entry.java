@@ -161,10 +161,13 @@ final class Entry {
         giveUp(kind, withLastFailure(message));
     }
 
-    /** Like {@code abandon}, but adds where the time since the start of the call went. */
+    /** Like {@code abandon}, but adds where the time went, and tells the window if the entry was sent. */
     synchronized void timeOut(String kind, String message, long started) {
         if (done) {
             return;
+        }
+        if ((inFlight || uncertain) && operation.hasKeys()) {
+            route.windowOf(operation).missed(Threads.now());
         }
         long now = System.nanoTime();
         if (!written) {
@@ -184,13 +187,6 @@ final class Entry {
     synchronized void giveUp(String kind, String message) {
         if (!done) {
             finish(new UnavailableException(kind, message, mayHaveAllocated(), requestId));
-        }
-    }
-
-    /** Tells the window if the deadline has passed after the entry was sent. */
-    synchronized void noteTimeout(long now) {
-        if (!done && (inFlight || uncertain) && operation.hasKeys()) {
-            route.windowOf(operation).missed(now);
         }
     }
 
