@@ -31,7 +31,7 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 	id, from := terms.SessionID(h.ResumeSession), terms.Incarnation(h.ResumeIncarnation)
 	var ses *state.SessionState
 	var unknown, closed string
-	why, shows := "it has ended", false
+	var shows bool
 	if err := t.l.group.Read(func(st *state.State) {
 		shows = st.Meta.Genesis.Shows(h.Pass, id, h.Node)
 		unknown, closed = unknownToStores(&st.Meta, h), st.Meta.Closed
@@ -39,11 +39,12 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 			c := *s
 			ses = &c
 		}
-		if closed != "" {
-			why = closedText(closed)
-		}
 	}); err != nil {
 		return rep, err
+	}
+	why := "it has ended"
+	if closed != "" {
+		why = closedText(closed)
 	}
 	switch {
 	case !shows:
