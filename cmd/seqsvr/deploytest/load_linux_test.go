@@ -95,7 +95,8 @@ func (s *shell) startLoad(c *client.Client) *load {
 				r, err := c.Alloc(s.Context(), client.UID(uid(i)))
 				switch {
 				case err != nil:
-					if !l.lossy.Load() && ctx.Err() == nil {
+					// The call's context ends a moment before ctx, which derives from it.
+					if !l.lossy.Load() && ctx.Err() == nil && s.Context().Err() == nil {
 						s.Errorf("key %d: %v", uid(i), err)
 					}
 					continue
