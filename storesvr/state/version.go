@@ -8,7 +8,7 @@ import (
 
 // MaxVersion is the highest cluster version that this binary understands.
 // docs/develop/storage-formats.md describes how to add one.
-const MaxVersion = 10
+const MaxVersion = 11
 
 // MinVersion is the lowest cluster version at which a Set serves.
 const MinVersion = terms.MinClusterVersion
