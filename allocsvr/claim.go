@@ -200,9 +200,6 @@ func (c *claim) ask(ctx context.Context, addr string) (claimAnswer, error) {
 		return claimAnswer{}, err
 	case reply.GetClaimAgainMs() != 0:
 		return claimAnswer{outcome: claimAccepted, leader: addr, again: time.Duration(reply.ClaimAgainMs) * time.Millisecond}, nil
-	case reply.GetWelcome() != nil:
-		// The leader took the claim for a handshake. Each further claim could register a session.
-		return claimAnswer{outcome: claimRejected, leader: addr, reason: "the leader is too old to know claims"}, nil
 	case code == seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED:
 		return claimAnswer{outcome: claimRejected, leader: addr, reason: reply.Refusal.Message}, nil
 	case code == seqpb.RefusalCode_REFUSAL_OLD_ARENA:

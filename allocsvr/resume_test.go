@@ -146,26 +146,6 @@ func TestAllowanceGrowsWithTheWorkBesideTheArena(t *testing.T) {
 	})
 }
 
-func TestLeaderThatTakesAClaimForAHandshakeGetsNoOther(t *testing.T) {
-	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
-		cfg := r.crashedNode().cfg
-		cfg.Stores = cfg.Stores[:1]
-		var claims atomic.Int32
-		tapped(tappedConn{up: func(m *seqpb.SessionUp) {
-			claims.Add(1)
-			m.Hello.ClaimMs = 0
-		}})(&cfg)
-		resumption, err := Resume(cfg, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer resumption.Close()
-		if time.Sleep(3 * time.Second); claims.Load() != 1 {
-			t.Errorf("%d claims", claims.Load())
-		}
-	})
-}
-
 // An arena of another format belongs to a process of another release.
 func TestArenaOfAnUnknownFormatLeavesADeclaredGap(t *testing.T) {
 	for _, format := range []uint64{arena.FormatVersion - 1, arena.FormatVersion + 1} {

@@ -59,9 +59,9 @@ func (s *Server) PipelineConfig() dispatch.Config {
 	return dispatch.Config{
 		Local: backend{s}, Routes: routeSource{s}, Guard: s.Guard(), WatchLimits: s.watchLimits, Admission: s.admission,
 		MaxKeys: s.cfg.MaxBatchKeys, MaxCount: s.cfg.MaxN, MaxWait: s.cfg.MaxWait,
-		WatchHandover: s.watchHandover,
-		ReachLeader:   func(ctx context.Context) error { return s.session.ReachLeader(ctx) },
-		LeaderFor:     func() time.Duration { return s.session.LeaderFor() },
+		WatchHandover: s.watchHandover, Provisional: s.Provisional,
+		ReachLeader: func(ctx context.Context) error { return s.session.ReachLeader(ctx) },
+		LeaderFor:   func() time.Duration { return s.session.LeaderFor() },
 	}
 }
 

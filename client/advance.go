@@ -78,7 +78,7 @@ func (c *Client) AdvanceMany(ctx context.Context, targets []Target) (_ []Advance
 	ops := make([]op, len(targets))
 	table := c.routes.hub.Load()
 	for i := range targets {
-		id, space, err := targets[i].resolve(table)
+		id, space, err := targets[i].resolve(&c.routes.identity, table)
 		if err != nil {
 			return nil, err
 		}
@@ -99,12 +99,12 @@ func (c *Client) AdvanceMany(ctx context.Context, targets []Target) (_ []Advance
 
 func (t *Target) hashed() bool { return t.Hash != [16]byte{} }
 
-func (t *Target) resolve(table *Table) (terms.Key, *terms.Space, error) {
+func (t *Target) resolve(cluster *identity, table *Table) (terms.Key, *terms.Space, error) {
 	if t.To < 0 {
 		return terms.Key{}, nil, invalid(t.Key, "a counter cannot be at %d: want 0 to %d", t.To, int64(math.MaxInt64))
 	}
 	if !t.hashed() {
-		return t.Key.resolve(table)
+		return cluster.resolve(table, &t.Key)
 	}
 	for i := range table.Spaces {
 		if sp := &table.Spaces[i]; sp.Name == t.Key.space && sp.Kind == terms.KindName {
@@ -139,7 +139,6 @@ func (c *Client) sendAdvance(ctx context.Context, conn frames.Conn, batch []*op,
 			k.key.appendTo(k.id, k.space, &req.Uids, &req.Names)
 		}
 	}
-	clusterID := c.routes.hub.Load().ClusterID
 	rep, err := conn.Advance(ctx, req)
 	if err != nil {
 		return err
@@ -155,9 +154,6 @@ func (c *Client) sendAdvance(ctx context.Context, conn frames.Conn, batch []*op,
 	}
 	for i, k := range batch {
 		if k.reply.tookMs = rep.TookMs; k.succeeded() {
-			if err := c.routes.bind(clusterID); err != nil {
-				return err
-			}
 			out[k.index].Before, out[k.index].Current = int64(rep.Before[i]), int64(rep.Current[i])
 			out[k.index].presence = terms.PresenceAt(rep.Presence, i)
 		}

@@ -25,8 +25,6 @@ type sentBatch struct {
 	key Key
 	// since is when the batch was sent.
 	since time.Time
-	// clusterID is for routes.bind.
-	clusterID string
 	// full is set if the batch could hold no more keys.
 	full bool
 	// last is the latest deadline among the batch's callers. After that time, nobody
@@ -68,7 +66,6 @@ const (
 func (n *node) newBatchLocked(l *lane, batch []*op, now time.Time) *sentBatch {
 	t := &sentBatch{l: l, batch: batch, set: n.pool.routes.set(batch[0].set), key: batch[0].key, since: now, full: l.full}
 	t.window = t.set.windows[trafficOf(l.method, batch[0].exact)]
-	t.clusterID = n.pool.routes.hub.Load().ClusterID
 	l.window, l.sent = t.window, now
 	var first time.Time
 	first, t.last = deadlines(batch)
@@ -183,9 +180,6 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	}
 	if err == nil {
 		err = fill(ops, rep)
-	}
-	if err == nil && slices.ContainsFunc(ops, (*op).succeeded) {
-		err = n.pool.routes.bind(t.clusterID)
 	}
 	if err == nil {
 		t.observe(now, ops, rep.GetCongested())

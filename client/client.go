@@ -7,7 +7,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
@@ -28,8 +27,6 @@ type Client struct {
 	pool   *pool
 	// watches serves all KeyWatches.
 	watches *watchHub
-	// offline is why the client has no route table yet, or nil; see WithOfflineStart.
-	offline atomic.Pointer[Error]
 
 	// mu guards the closed flag. Once the flag is set, new calls are rejected. The WaitGroup counts
 	// the calls in flight.
@@ -73,27 +70,33 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 			return nil, invalid(Key{}, "server address %q: want host:port", s)
 		}
 	}
-	cached := loadCache(&o)
+	fromCache := loadCache(&o)
 	c.base, c.stop = context.WithCancel(context.Background())
-	c.routes = newRoutes(&o, slices.Clone(servers), cached)
+	c.routes = newRoutes(&o, slices.Clone(servers), fromCache)
 	c.pool = newPool(c.base, &o, c.routes)
-	c.routes.pool = c.pool
+	c.routes.pool, c.routes.identity.given = c.pool, o.clusterID
 	// A node knows its cluster, whatever has become of the addresses in its configuration.
 	if o.identify != nil && !wiring.InNode {
 		c.routes.seeds = seedCheck{identify: o.identify, turn: o.rand.intN(len(servers)), misses: map[string]int{}}
 	}
 	c.watches = newWatchHub(c)
 	c.routes.base, c.routes.background = c.base, &c.background
-	if cached != nil && c.routes.cacheIsStale(ctx) {
-		cached = nil
+	if fromCache != nil && c.routes.cacheIsStale(ctx) {
+		fromCache = nil
 		c.routes.hub.Replace(&router.Table{})
 	}
-	c.routes.provisional.Store(cached != nil && o.clusterID == "")
-	if cached == nil {
+	switch {
+	case o.clusterID != "" || wiring.InNode:
+	case fromCache != nil:
+		c.routes.identity.binding.Store(cached)
+	default:
+		c.routes.identity.binding.Store(provisional)
+	}
+	if fromCache == nil {
 		err := c.firstRoutes(ctx)
 		if err != nil && o.offlineStart && err.Kind == KindUnavailable && !errors.Is(ctx.Err(), context.Canceled) {
 			o.clusterLog.Warn("the client starts without its cluster, and keeps trying to connect", "error", err.Detail())
-			c.offline.Store(err)
+			c.routes.identity.offline.Store(err)
 			c.background.Go(c.connect)
 			return c, nil
 		}
@@ -105,7 +108,7 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 			return nil, err
 		}
 	}
-	c.followRoutes(cached)
+	c.followRoutes(fromCache)
 	return c, nil
 }
 
@@ -115,21 +118,24 @@ func (c *Client) connect() {
 		err := c.firstRoutes(c.base)
 		if err == nil {
 			c.followRoutes(nil)
-			c.offline.Store(nil)
+			c.routes.identity.offline.Store(nil)
 			return
 		}
-		c.offline.Store(err)
+		c.routes.identity.offline.Store(err)
 	}
 }
 
-// followRoutes starts the goroutines that keep the first route table up to date. cached is the table from the cache file, or nil.
-func (c *Client) followRoutes(cached *router.Table) {
+// followRoutes starts the goroutines that keep the first route table up to date. fromCache is the table from the cache file, or nil.
+func (c *Client) followRoutes(fromCache *router.Table) {
 	first := c.routes.hub.Load()
 	c.background.Go(func() { c.routes.runFollow(c.base, first) })
 	c.background.Go(func() { c.routes.runWatch(c.base, "") })
-	if c.opts.cache != "" {
-		c.background.Go(func() { c.routes.runCache(c.base, cached) })
-	}
+	c.background.Go(func() {
+		// Provisional routes are not saved, because the next process would trust their spaces.
+		if c.routes.awaitOpenCluster() && c.opts.cache != "" {
+			c.routes.runCache(c.base, fromCache)
+		}
+	})
 }
 
 // firstRoutesExtra is the time that Dial adds to its limits after a round in which no server answered.
@@ -371,7 +377,7 @@ func (c *Client) Route(ctx context.Context, key Key) (Route, error) {
 	ctx, cancel := c.withDefaultTimeout(ctx)
 	defer cancel()
 	for t := c.routes.hub.Load(); ; {
-		id, _, err := key.resolve(t)
+		id, _, err := c.routes.identity.resolve(t, &key)
 		if err != nil {
 			return Route{}, asReadError(err)
 		}

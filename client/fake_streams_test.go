@@ -35,9 +35,6 @@ func (f *fakeConn) WatchKeys(ctx context.Context, req *seqpb.WatchKeysRequest) (
 	}
 	edits := make(chan *seqpb.WatchKeysRequest, 1)
 	s := openStream(ctx, f.n, func(s *fakeStream[seqpb.KeyValues]) error {
-		if f.n.fixedStreams {
-			req.Editable = false
-		}
 		return f.n.WatchKeys(req, keysServer{s, edits})
 	})
 	s.closed = func() { f.n.keysOpen-- }

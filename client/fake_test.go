@@ -50,8 +50,6 @@ type fakeNode struct {
 	// wholeBatches makes the node send one reply per batch, as the protocol allows, so that one slow
 	// key delays the rest.
 	wholeBatches bool
-	// fixedStreams makes the node ignore that a watch asks for an editable stream. Set it before the first call.
-	fixedStreams bool
 	// If the refuse function returns an error, the node rejects the whole request.
 	refuse func(keys []string) error
 	// deny makes the node answer NOT_OWNER for every key.
@@ -408,7 +406,7 @@ func (f *fakeConn) GetRoutes(ctx context.Context, req *seqpb.RoutesRequest) (*se
 	f.n.c.change(func() { f.n.fetches = append(f.n.fetches, time.Now()) })
 	table, err := f.n.GetRoutes(ctx, req)
 	if err == nil {
-		table.Provisional = f.n.c.provisional
+		f.n.c.change(func() { table.Provisional = f.n.c.provisional })
 	}
 	return table, err
 }

@@ -47,7 +47,7 @@ func (c *Client) gapsMany(ctx context.Context, trace *callTrace, keys []Key) ([]
 	ops := make([]op, len(keys))
 	table := c.routes.hub.Load()
 	for i, key := range keys {
-		id, space, err := key.resolve(table)
+		id, space, err := c.routes.identity.resolve(table, &key)
 		if err != nil {
 			return nil, asReadError(err)
 		}
@@ -83,7 +83,7 @@ func sendGaps(ctx context.Context, conn frames.Conn, mapVersion uint64, batch []
 		return fmt.Errorf("%w: %v", errMalformed, err)
 	}
 	for i, k := range batch {
-		k.reply.tookMs, out[k.index].MaxSeq = rep.TookMs, -1
+		k.reply.tookMs, out[k.index] = rep.TookMs, KeyGaps{MaxSeq: -1} // The result of an earlier attempt may have been refused.
 		if i < len(rep.MaxSeq) {
 			out[k.index].MaxSeq = rep.MaxSeq[i]
 		}

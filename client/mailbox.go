@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -61,6 +62,11 @@ func (k *call) collect() {
 		}
 	}
 	for _, o := range ended {
+		if o.succeeded() {
+			if err := k.c.routes.identity.accept(o.node); err != nil {
+				o.reply = reply{code: status.CodeOf(err), cause: err}
+			}
+		}
 		switch {
 		case k.outstanding[o.index] == o:
 			k.untrack(o)

@@ -25,6 +25,8 @@ import (
 type node struct {
 	pool *pool
 	addr string
+	// afterMove is set if the client had changed clusters before it created this node; see identity.accept.
+	afterMove bool
 
 	mu    sync.Mutex // guards the fields below
 	lanes []*lane
@@ -141,7 +143,7 @@ func (n *node) connect() (frames.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.conn == nil {
-		conn, err := n.pool.opts.transport.Dial(n.addr, n.pool.routes.expectedID)
+		conn, err := n.pool.opts.transport.Dial(n.addr, n.pool.routes.identity.id)
 		if err != nil {
 			return nil, err
 		}
@@ -218,7 +220,7 @@ func (p *pool) get(addr string) *node {
 	defer p.mu.Unlock()
 	n := p.nodes[addr]
 	if n == nil {
-		n = &node{pool: p, addr: addr}
+		n = &node{pool: p, addr: addr, afterMove: p.routes.identity.moved.Load()}
 		n.unhook = context.AfterFunc(p.base, n.giveUpAll)
 		p.nodes[addr] = n
 	}

@@ -71,7 +71,7 @@ func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) e
 	if req.N < 1 || req.N > math.MaxUint32 {
 		return invalid(req.Key, "requested %d numbers, want 1 to %d", req.N, uint32(math.MaxUint32))
 	}
-	id, space, err := req.Key.resolve(t)
+	id, space, err := k.c.routes.identity.resolve(t, &req.Key)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ func TestReusedOperationKeepsNoStateFromPreviousCall(t *testing.T) {
 		},
 	} {
 		o := &op{reply: used.reply, node: &node{}, set: "s1", epoch: 2, history: used.history}
-		if err := o.init(table, nil, methodAlloc, 0, &Request{Key: UID(1), N: 1}); err != nil {
+		if err := o.init(table, &call{c: &Client{routes: newRoutes(nil, nil, table)}}, methodAlloc, 0, &Request{Key: UID(1), N: 1}); err != nil {
 			t.Fatal(err)
 		}
 		if o.reply != (reply{}) || o.attempt != (attempt{}) {

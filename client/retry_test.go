@@ -261,7 +261,7 @@ func (f *fakeConn) Advance(ctx context.Context, req *seqpb.AdvanceRequest) (*seq
 	if err := f.arrive(ctx); err != nil {
 		return nil, err
 	}
-	if f.n.c.provisional { // A closed Set takes the advances of a restore.
+	if f.n.c.provisional { // The Set has opened since it sent its routes.
 		return &seqpb.AdvanceReply{Before: []uint64{0}, Current: req.To}, nil
 	}
 	return nil, status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "the stores did not confirm")

@@ -25,16 +25,13 @@ const (
 // routes keeps the client's route table up to date. It applies the updates that servers
 // push or attach to replies, and fetches the whole table if it still appears stale.
 type routes struct {
-	opts    *options
-	servers []string // addresses given to Dial
-	hub     *router.Hub
-	pool    *pool
-	ids     requestIDs
-	seeds   seedCheck
-	// provisional is set while the client may still change clusters. binding
-	// orders a change and the first result; see identity.go.
-	provisional atomic.Bool
-	binding     sync.Mutex
+	opts     *options
+	servers  []string // addresses given to Dial
+	hub      *router.Hub
+	pool     *pool
+	ids      requestIDs
+	seeds    seedCheck
+	identity identity
 
 	// sets maps names to *setState. lastSet is the entry that was added last. In a cluster of one Set, lastSet saves
 	// every lookup in the map.
@@ -64,8 +61,9 @@ type routes struct {
 }
 
 func newRoutes(opts *options, servers []string, t *router.Table) *routes {
+	hub := router.NewHub(t)
 	return &routes{
-		opts: opts, servers: servers, hub: router.NewHub(t), setLost: notify.NewSignal(),
+		opts: opts, servers: servers, hub: hub, identity: identity{hub: hub}, setLost: notify.NewSignal(),
 		wants: make(map[string]chan struct{}), subscriptions: make(map[string]subscription),
 	}
 }
@@ -103,7 +101,6 @@ func (r *routes) apply(pb *seqpb.RouteTable) error {
 	if err != nil {
 		return err
 	}
-	r.noteFirstTable(pb)
 	err = r.hub.Merge(d)
 	var foreign *router.ForeignError
 	var conflict *router.ConflictError
@@ -226,15 +223,11 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 		if err != nil {
 			return err
 		}
-		if id := r.expectedID(); id != "" && reply.table.ClusterID != id {
-			return fmt.Errorf("it belongs to the cluster with ID %s, not %s: check the address", reply.table.ClusterID, id)
+		replace := set == "" && r.replace.Load()
+		if err = r.identity.takeRoutes(reply, replace); err == nil && replace {
+			r.replace.Store(false)
 		}
-		replace := set == "" && r.replace.Swap(false)
-		if replace {
-			r.hub.Replace(reply.table)
-			return nil
-		}
-		return r.hub.Merge(reply.delta)
+		return err
 	})
 }
 
@@ -260,7 +253,6 @@ func (r *routes) getRoutes(ctx context.Context, c frames.Conn, q *seqpb.RoutesRe
 	if q.Cluster != "" && reply.table.Cluster != q.Cluster {
 		return reply, fmt.Errorf("it serves cluster %q, not %q: check the address", reply.table.Cluster, q.Cluster)
 	}
-	r.noteFirstTable(pb)
 	return reply, nil
 }
 

@@ -143,14 +143,19 @@ func (r *routes) runFollow(ctx context.Context, last *router.Table) {
 			return
 		}
 		r.pool.follow(t)
-		r.mu.Lock()
-		for _, s := range r.subscriptions {
-			if s.stop != nil && hasLeft(last, t, s.addr) {
-				s.stop()
-			}
-		}
-		r.mu.Unlock()
+		r.stopSubscriptions(func(addr string) bool { return hasLeft(last, t, addr) })
 		last = t
+	}
+}
+
+// stopSubscriptions ends the subscriptions at some servers. Each then starts again at another.
+func (r *routes) stopSubscriptions(at func(addr string) bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range r.subscriptions {
+		if s.stop != nil && at(s.addr) {
+			s.stop()
+		}
 	}
 }
 

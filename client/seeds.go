@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/clock/monotonic"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
 	"github.com/seqsvr/seqsvr/internal/wire/tcp"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // The addresses given to Dial are the seeds. An operator may point them at another cluster while the old cluster
@@ -36,8 +38,6 @@ type seedCheck struct {
 	due atomic.Int64
 	// suspectDue is the earliest time of the next check that a sign of another cluster starts.
 	suspectDue atomic.Int64
-	// elected is the other cluster that most seeds have named. It is nil again once most name the client's own.
-	elected atomic.Pointer[string]
 	// running is set during a check, and guards turn and misses. misses counts each seed's failed checks in a row.
 	running atomic.Bool
 	turn    int
@@ -48,7 +48,7 @@ type seedCheck struct {
 
 // identify uses a new connection, because an established one outlives a change of a DNS record or of a
 // load balancer. It sends no token.
-func (t framesTransport) identify(ctx context.Context, addr string) (id string) {
+func (t framesTransport) identify(ctx context.Context, addr string) string {
 	raw, err := tcp.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return ""
@@ -60,9 +60,12 @@ func (t framesTransport) identify(ctx context.Context, addr string) (id string) 
 		conn, err = t.secure(raw, addr)
 	}
 	if err == nil {
-		id, _, _ = frames.Identify(conn) // A seed that does not answer has no vote.
+		// A seed that does not answer has no vote. Nor has a provisional one, because its cluster issues nothing.
+		if who, _ := frames.Identify(conn); !who.Provisional {
+			return who.ClusterID
+		}
 	}
-	return id
+	return ""
 }
 
 // checkSeedsIfDue starts a check of the seeds if a check is due. It is called only when the client works for a call or
@@ -93,7 +96,7 @@ func (r *routes) suspectSeeds(now time.Time) {
 // The cache is meant to let a client start while no seed answers, so the client waits only briefly for the first
 // answer. If that answer names another cluster, the client waits for the whole vote, which takes many round trips.
 func (r *routes) cacheIsStale(ctx context.Context) bool {
-	if r.seeds.identify == nil || r.opts.clusterID != "" {
+	if r.seeds.identify == nil || r.identity.given != "" {
 		return false
 	}
 	ctx, checked := context.WithCancel(ctx)
@@ -106,7 +109,7 @@ func (r *routes) cacheIsStale(ctx context.Context) bool {
 	if <-brief.Done(); r.seeds.sawOther.Load() {
 		<-ctx.Done()
 	}
-	return r.seeds.elected.Swap(nil) != nil
+	return r.identity.other.Swap(nil) != nil
 }
 
 // voteOf returns the ID of the cluster that a seed steadily names, or "". For the own cluster, one answer is enough.
@@ -134,24 +137,66 @@ func (r *routes) checkSeeds(askAll bool) {
 		return
 	}
 	defer r.seeds.running.Store(false)
-	seeds, own := slices.Compact(slices.Sorted(slices.Values(r.servers))), r.expectedID()
+	seeds, own := slices.Compact(slices.Sorted(slices.Values(r.servers))), r.identity.id()
 	if !askAll && !r.nextSeedNamesOther(seeds, own) {
 		return
 	}
-	switch winner := r.majorityOf(seeds, own); winner {
-	case "":
-	case own:
-		r.seeds.elected.Store(nil)
-	default:
-		if r.leaveProvisional(seeds, winner) {
-			r.seeds.elected.Store(nil)
-			return
-		}
-		if r.seeds.elected.Swap(&winner) == nil {
-			r.opts.clusterLog.Warn("the dialled addresses lead to another cluster", "held", own, "got", winner)
-		}
+	winner := r.majorityOf(seeds, own)
+	if winner == "" {
+		return
+	}
+	if winner != own {
+		r.joinOpenCluster(winner)
+	}
+	if r.identity.elect(winner) {
+		r.opts.clusterLog.Warn("the dialled addresses lead to another cluster", "held", own, "got", winner)
 		r.setLost.Give()
 	}
+}
+
+// awaitOpenCluster polls the seeds for as long as the client's routes are provisional. It returns false if the
+// client is closed first.
+func (r *routes) awaitOpenCluster() bool {
+	for r.identity.is(provisional) {
+		if r.seeds.identify != nil {
+			r.joinOpenCluster("")
+		}
+		if r.identity.is(provisional) && !notify.Pause(r.base, suspectSeedsEvery) {
+			break
+		}
+	}
+	return !r.identity.is(provisional)
+}
+
+// joinOpenCluster binds the client to the first open cluster that a seed leads to, unless the client is bound
+// already. If clusterID is not empty, only that cluster qualifies.
+func (r *routes) joinOpenCluster(clusterID string) {
+	for _, seed := range r.servers {
+		if r.identity.is(bound) {
+			return
+		}
+		reply, err := r.routesOfSeed(seed)
+		if err != nil || reply.provisional || (clusterID != "" && reply.table.ClusterID != clusterID) {
+			continue
+		}
+		if r.identity.join(reply.table) {
+			// Behind a load balancer, the established connections would stay with the former cluster.
+			r.pool.close()
+			r.stopSubscriptions(func(string) bool { return true })
+		}
+	}
+}
+
+// routesOfSeed uses a new connection, for the same reason as identify.
+func (r *routes) routesOfSeed(seed string) (routesReply, error) {
+	conn, err := r.opts.transport.Dial(seed, r.identity.id)
+	if err != nil {
+		return routesReply{}, err
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(r.base, r.opts.frames.dialer.Limits().Extend(seedCheckTimeout))
+	defer cancel()
+	return r.getRoutes(ctx, conn, &seqpb.RoutesRequest{Cluster: r.opts.cluster})
 }
 
 func (r *routes) nextSeedNamesOther(seeds []string, own string) bool {

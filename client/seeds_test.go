@@ -7,6 +7,7 @@ import (
 	"log"
 	"log/slog"
 	"maps"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -184,6 +185,9 @@ func TestClosedSetBindsAClientOnlyOnceItHasGivenAResult(t *testing.T) {
 		"no result":  {use: func(*testing.T, *client.Client) {}},
 		"a given ID": {pin: "id-1", use: func(*testing.T, *client.Client) {}, want: client.ErrWrongCluster},
 		"a number":   {use: func(t *testing.T, c *client.Client) { work(t, c, 1) }, want: client.ErrWrongCluster},
+		"a list of gaps": {want: client.ErrWrongCluster, use: func(t *testing.T, c *client.Client) {
+			succeeds(c.Gaps(t.Context(), key))(t)
+		}},
 		"an advance": {want: client.ErrWrongCluster, use: func(t *testing.T, c *client.Client) {
 			_, err := c.Advance(t.Context(), key, 5)
 			testenv.Must(t, err)
@@ -221,21 +225,82 @@ func TestClosedSetBindsAClientOnlyOnceItHasGivenAResult(t *testing.T) {
 	}
 }
 
-func TestCachedRoutesOfAClosedSetBindNoClient(t *testing.T) {
-	cache := client.WithRouteCache(filepath.Join(t.TempDir(), "routes"))
+func TestClientBesideAClosedSetTakesTheFirstOpenCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRepointed()
 		r.old.provisional = true
-		first := r.client(t, discardLog, cache)
-		synctest.Wait()
-		testenv.Must(t, first.Close())
-		c := r.client(t, discardLog, cache, client.WithBudget(time.Hour))
-		succeeds(c.Gaps(t.Context(), client.UID(0)))(t) // It connects to the owner, but binds no client.
-		r.replace()
-		if work(t, c, 1); c.Routes().ClusterID != "id-2" {
-			t.Errorf("the client uses %s", c.Routes().ClusterID)
+		c := r.client(t, discardLog)
+		time.Sleep(time.Minute)
+		r.point("c:1")
+		time.Sleep(2 * time.Second)
+		if id := c.Routes().ClusterID; id != "id-2" {
+			t.Errorf("the client uses %s", id)
 		}
 	})
+}
+
+func TestUnknownSpaceIsInvalidOnlyInAnOpenCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, key := newRepointed(), client.Name("chat", "room")
+		r.old.provisional = true
+		c := r.client(t, discardLog)
+		expect := func(want error) {
+			t.Helper()
+			w := c.NewWatch()
+			defer w.Close()
+			_, alloc := c.Alloc(t.Context(), key)
+			_, advance := c.Advance(t.Context(), key, 1)
+			_, gaps := c.Gaps(t.Context(), key)
+			_, route := c.Route(t.Context(), key)
+			for i, err := range []error{alloc, advance, gaps, route, w.Add(key)} {
+				if !errors.Is(err, want) {
+					t.Errorf("call %d: got %v, want %v", i, err, want)
+				}
+			}
+		}
+		expect(client.ErrUnavailable)
+		synctest.Wait()
+		r.old.change(func() { r.old.provisional = false })
+		time.Sleep(2 * time.Second)
+		expect(client.ErrInvalidArgument)
+	})
+}
+
+func TestRoutesOfAClosedSetAreNotCached(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "routes")
+	synctest.Test(t, func(t *testing.T) {
+		r := newRepointed()
+		r.old.provisional = true
+		c := r.client(t, discardLog, client.WithRouteCache(path))
+		time.Sleep(time.Minute)
+		testenv.Must(t, c.Close())
+		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("the cache file: %v", err)
+		}
+	})
+}
+
+func TestClientWithCachedRoutesFollowsOnlyAMajorityOfItsSeeds(t *testing.T) {
+	for moved, want := range map[int]string{1: "id-1", 2: "id-2"} {
+		cache := client.WithRouteCache(filepath.Join(t.TempDir(), "routes"))
+		synctest.Test(t, func(t *testing.T) {
+			r := newRepointed()
+			first := r.client(t, discardLog, cache)
+			synctest.Wait()
+			testenv.Must(t, first.Close())
+			r.replace()
+			r.moved.Clear()
+			r.silent.Store(true)
+			c := r.client(t, discardLog, cache)
+			_, _ = c.Current(t.Context(), client.UID(0)) // It connects to each node of the stopped cluster.
+			r.point(threeSeeds[:moved]...)
+			r.silent.Store(false)
+			_, _ = c.Current(t.Context(), client.UID(0))
+			if time.Sleep(time.Minute); c.Routes().ClusterID != want {
+				t.Errorf("with %d seeds moved, the client uses %s", moved, c.Routes().ClusterID)
+			}
+		})
+	}
 }
 
 func TestLateNumberOfAClusterThatTheClientHasLeftIsNotDelivered(t *testing.T) {
@@ -244,12 +309,7 @@ func TestLateNumberOfAClusterThatTheClientHasLeftIsNotDelivered(t *testing.T) {
 		r.old.provisional = true
 		r.old.nodes["a:1"].held = held
 		c := r.client(t, discardLog)
-		checkSeeds := func() { // A list of gaps binds no client.
-			_, _ = c.Gaps(t.Context(), key)
-			synctest.Wait()
-		}
-		checkSeeds()
-		time.Sleep(time.Minute)
+		time.Sleep(990 * time.Millisecond) // The next poll of the seeds comes before the reply is late.
 		late := make(chan int64)
 		go func() {
 			result, _ := c.Alloc(t.Context(), key)
@@ -257,7 +317,7 @@ func TestLateNumberOfAClusterThatTheClientHasLeftIsNotDelivered(t *testing.T) {
 		}()
 		synctest.Wait()
 		r.point(threeSeeds...)
-		checkSeeds()
+		time.Sleep(20 * time.Millisecond)
 		close(held)
 		if first, next := <-late, work(t, c, 1); next <= first || c.Routes().ClusterID != "id-2" {
 			t.Errorf("got %d, and then %d from %s", first, next, c.Routes().ClusterID)

@@ -111,7 +111,7 @@ func (w *KeyWatch) Add(keys ...Key) error {
 	t := c.routes.hub.Load()
 	added := make([]*watchedKey, len(keys))
 	for i, key := range keys {
-		id, space, err := key.resolve(t)
+		id, space, err := c.routes.identity.resolve(t, &key)
 		if err != nil {
 			return asReadError(err)
 		}

@@ -30,7 +30,6 @@ var (
 	errNodeLeaving = errors.New("the node is about to stop")
 	errLeftCluster = errors.New("the node has left the cluster")
 	errRestored    = errors.New("the cluster has been restored")
-	errNotEditable = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the node is too old to change the keys of a watch: upgrade the cluster")
 )
 
 // keyStream is a subscription to keys on one node. watchHub.mu guards the fields that change.
@@ -39,8 +38,6 @@ type keyStream struct {
 	node   *node
 	ctx    context.Context
 	stop   context.CancelCauseFunc
-	// clusterID is for routes.bind.
-	clusterID string
 
 	// keys has the keys that are still wanted, by their indexes. added is the next index.
 	keys  map[uint32]*watchedKey
@@ -66,7 +63,6 @@ func (t *watchTarget) open(keys []*watchedKey, move *watchMove) {
 	h := t.hub
 	s := &keyStream{target: t, node: h.c.pool.get(t.addr), keys: make(map[uint32]*watchedKey, len(keys))}
 	s.ctx, s.stop = context.WithCancelCause(h.c.base)
-	s.clusterID = h.c.routes.hub.Load().ClusterID
 	var req *seqpb.WatchKeysRequest
 	if move == nil {
 		req = s.attach(keys)
@@ -161,9 +157,6 @@ func (s *keyStream) run(req *seqpb.WatchKeysRequest) error {
 }
 
 func (s *keyStream) validate(m *seqpb.KeyValues) error {
-	if m.Edits == 0 && len(m.Index) > 0 {
-		return errNotEditable
-	}
 	if len(m.Index) != len(m.Current) {
 		return fmt.Errorf("%w: %d values of %d keys", errMalformed, len(m.Current), len(m.Index))
 	}
@@ -199,7 +192,7 @@ func (s *keyStream) apply(m *seqpb.KeyValues, editor frames.KeyStream) error {
 		notify.Ring(h.wake)
 	}
 	if len(m.Index) > 0 {
-		if err := h.c.routes.bind(s.clusterID); err != nil {
+		if err := h.c.routes.identity.accept(s.node); err != nil {
 			return err
 		}
 	}

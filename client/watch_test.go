@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -104,21 +103,6 @@ func failing(key string, code seqpb.Code) func(string) seqpb.Code {
 		}
 		return seqpb.Code_CODE_OK
 	}
-}
-
-func TestWatchIsRefusedAtANodeWithoutEditableStreams(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFake("a:1")
-		f.nodes["a:1"].fixedStreams = true
-		w := dial(t, f).NewWatch()
-		defer w.Close()
-		testenv.Must(t, w.Add(client.UID(1), client.UID(2)))
-		values, refused := drain(t, w)
-		if len(values) != 0 || len(refused) != 2 || !errors.Is(refused[0].Err, client.ErrInvalidArgument) ||
-			!strings.Contains(refused[0].Err.Error(), "upgrade the cluster") {
-			t.Errorf("values %v, refused %v", values, refused)
-		}
-	})
 }
 
 func TestManyWatchesShareOneStream(t *testing.T) {

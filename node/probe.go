@@ -37,14 +37,14 @@ func (p prober) probe(ctx context.Context, node, addr string) error {
 			return fmt.Errorf("its certificate does not name %s", host)
 		}
 	}
-	clusterID, name, err := frames.Identify(conn)
+	who, err := frames.Identify(conn)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return fmt.Errorf("no answer: %w", ctx.Err())
 	case err != nil:
 		return err
-	case name != "" && name != node:
-		return fmt.Errorf("node %.64q answers there", name)
+	case who.Node != "" && who.Node != node:
+		return fmt.Errorf("node %.64q answers there", who.Node)
 	}
-	return status.CheckCluster(clusterID, p.Cluster.ClusterID())
+	return status.CheckCluster(who.ClusterID, p.Cluster.ClusterID())
 }

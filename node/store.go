@@ -132,6 +132,9 @@ func (i *storeIdentity) ClusterID() string {
 // with an AllocSvr, and callers must not confuse the two.
 func (*storeIdentity) NodeName() string { return "a StoreSvr" }
 
+// Provisional returns false, because clients are given the addresses of AllocSvrs.
+func (*storeIdentity) Provisional() bool { return false }
+
 // Stop transfers leadership, stops the store and closes the ports.
 func (s *Store) Stop(ctx context.Context) error {
 	err := s.Node.Stop(ctx)

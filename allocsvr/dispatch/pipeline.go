@@ -82,6 +82,9 @@ type Config struct {
 	// Ready returns why the node cannot serve, or nil. A watch ends if the node stays unready. The
 	// field may be nil.
 	Ready func() error
+	// Provisional reports whether the node's cluster may be an empty, closed one in the place of the real cluster. The
+	// field may be nil.
+	Provisional func() bool
 	// ReachLeader succeeds if the leader of this node's own Set answers and has a quorum. It must not
 	// wait behind the reads of callers. The field may be nil.
 	ReachLeader func(context.Context) error

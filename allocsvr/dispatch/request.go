@@ -269,6 +269,9 @@ func (r *Request) prepare(name string, n int) (*terms.Space, error) {
 	}
 	name = cmp.Or(name, terms.DefaultSpace)
 	i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.Name == name })
+	if i < 0 && r.p.cfg.Provisional != nil && r.p.cfg.Provisional() { // The real cluster may have the space.
+		return nil, status.Refusef(seqpb.Code_CODE_NOT_READY, "the cluster is not open yet, and has no space %.80q so far", name)
+	}
 	if i < 0 {
 		r.unknownSpace = name
 		return nil, invalid("there is no space %.80q: the cluster has %s; seqctl space add creates one",

@@ -81,6 +81,7 @@ func serveScript(t *testing.T, s *script) *script {
 // These methods implement frames.Identity.
 func (s *script) ClusterID() string { return s.clusterID }
 func (s *script) NodeName() string  { return "" }
+func (s *script) Provisional() bool { return false }
 
 func (s *script) asked() []any {
 	s.mu.Lock()

@@ -2,9 +2,12 @@ package cluster
 
 import (
 	"errors"
+	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/node"
 )
 
 // balancer passes new connections to its current target, and leaves the established ones alone.
@@ -121,5 +125,40 @@ func TestClientWhoseCallsAllFailLearnsThatItsSeedLeadsToAnotherCluster(t *testin
 	}
 	if _, err := cl.Alloc(within(t, time.Minute), client.UID(1)); !errors.Is(err, client.ErrWrongCluster) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestEmptyClosedSetHasNoVoteAndCallsNoSpaceInvalid(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	own := start(t, Options{Stores: 1, Allocs: 1})
+	empty, err := Start(Options{
+		Dir: MemoryDir(t), Stores: 1, Allocs: 1, HTTP: "127.0.0.1:0",
+		Store: func(c *node.StoreConfig) { c.MayHaveLostData = true },
+	})
+	must(t, err)
+	t.Cleanup(empty.Kill)
+	testenv.Eventually(t, waitTimeout, "the refusal of a space that the empty Set lacks", func() bool {
+		reply, err := http.Get("http://" + empty.Endpoints().HTTP + "/v1/current?space=chat&key=room")
+		must(t, err)
+		defer reply.Body.Close()
+		body, _ := io.ReadAll(reply.Body)
+		if reply.StatusCode != http.StatusServiceUnavailable {
+			t.Fatalf("%s: %s", reply.Status, body)
+		}
+		return strings.Contains(string(body), "has no space")
+	})
+
+	// A client with cached routes holds a vote in Dial.
+	seed, cache := startBalancer(t, own), client.WithRouteCache(filepath.Join(t.TempDir(), "routes"))
+	for want := range int64(2) {
+		cl, err := client.Dial(within(t, waitTimeout), []string{seed.Addr()}, cache, client.WithBudget(waitTimeout), client.WithRelay(client.RelayNever))
+		must(t, err)
+		result, err := cl.Alloc(t.Context(), client.UID(1))
+		must(t, errors.Join(err, cl.Close()))
+		if result.Prev != want {
+			t.Errorf("got number %d after %d", result.First, want)
+		}
+		seed.pointAt(empty)
 	}
 }

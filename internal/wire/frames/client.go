@@ -117,9 +117,6 @@ func (c *Client) connect(d *pendingDial) {
 	if err == nil {
 		err = greet(nc, c.allowance)
 	}
-	if err == nil && c.cluster != nil {
-		err = c.requireClusterCheck(nc)
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.dialing = nil

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -17,10 +16,7 @@ import (
 
 // revision is the protocol version that this server reports in a Pong frame. A client must send
 // only the frame kinds of that version, or the server closes the connection.
-const revision = revisionCluster
-
-// revisionCluster is the first protocol version with the Cluster frame.
-const revisionCluster = 1
+const revision = 1
 
 // Identity identifies a server, so that it can reject clients of other clusters.
 type Identity interface {
@@ -28,13 +24,14 @@ type Identity interface {
 	ClusterID() string
 	// NodeName returns the name that the server reports to clients that call Identify.
 	NodeName() string
+	// Provisional reports whether the server's cluster may be an empty, closed one in the place of the real cluster.
+	Provisional() bool
 }
 
 var (
 	errUnidentified = status.Refusef(seqpb.Code_CODE_NOT_READY, "this node has not learned its cluster ID from the stores yet")
 	errNoClusterID  = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT,
 		"the client follows routes but names no cluster ID, so it could get another cluster's numbers: upgrade its SDK, or send a Cluster frame first")
-	errNoClusterCheck = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the node is too old to check the cluster ID: upgrade the cluster")
 )
 
 // checkCluster rejects requests that are meant for another cluster. A client that names no cluster is served
@@ -58,36 +55,27 @@ func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
 // ExpectCluster must precede the first call.
 func (c *Client) ExpectCluster(id func() string) { c.cluster = id }
 
-// requireClusterCheck closes a new connection unless its server knows the Cluster frame.
-func (c *Client) requireClusterCheck(nc net.Conn) error {
-	h, _, err := exchange(nc, c.allowance, Append(nil, Ping, 0))
-	switch {
-	case err != nil:
-	case h.Kind != Pong:
-		err = &MalformedError{Reason: "the answer to a Ping is not a Pong"}
-	case h.Arg < revisionCluster:
-		err = errNoClusterCheck
-	default:
-		err = nc.SetDeadline(time.Time{})
-	}
-	if err != nil {
-		nc.Close()
-	}
-	return err
+const (
+	// pingIdentify is the Ping argument that requests the server's Identity.
+	pingIdentify = 1
+	// replyProvisional is the argument of a provisional server's reply to that request.
+	replyProvisional = 2
+)
+
+// Identified is what a server has said about its Identity.
+type Identified struct {
+	ClusterID, Node string
+	Provisional     bool
 }
 
-// pingIdentify is the Ping argument that requests the server's cluster ID and node name.
-const pingIdentify = 1
-
-// Identify asks the server of a new connection for its cluster ID and node name. It needs
-// no login.
-func Identify(c net.Conn) (clusterID, node string, err error) {
+// Identify asks the server of a new connection for its Identity. It needs no login.
+func Identify(c net.Conn) (Identified, error) {
 	if err := greet(c, nil); err != nil {
-		return "", "", err
+		return Identified{}, err
 	}
-	_, body, err := exchange(c, nil, Begin(nil, Ping, pingIdentify, 0))
-	clusterID, node, _ = strings.Cut(string(body), "\n")
-	return clusterID, node, err
+	h, body, err := exchange(c, Begin(nil, Ping, pingIdentify, 0))
+	clusterID, node, _ := strings.Cut(string(body), "\n")
+	return Identified{ClusterID: clusterID, Node: node, Provisional: h.Arg == replyProvisional}, err
 }
 
 func (c *ServerConn) pong(ping Head) {
@@ -96,7 +84,11 @@ func (c *ServerConn) pong(ping Head) {
 	switch at := len(c.out); {
 	case c.ended:
 	case ping.Arg == pingIdentify && c.Identity != nil:
-		c.out = append(Begin(c.out, Reply, 0, ping.Number), c.Identity.ClusterID()+"\n"+c.Identity.NodeName()...)
+		var arg uint32
+		if c.Identity.Provisional() {
+			arg = replyProvisional
+		}
+		c.out = append(Begin(c.out, Reply, arg, ping.Number), c.Identity.ClusterID()+"\n"+c.Identity.NodeName()...)
 		Finish(c.out, at)
 	default:
 		c.out = Begin(c.out, Pong, revision, ping.Number)
@@ -104,9 +96,9 @@ func (c *ServerConn) pong(ping Head) {
 }
 
 // exchange writes frames and reads one, on a connection that carries no calls yet.
-func exchange(c net.Conn, allowance *tcp.Allowance, out []byte) (h Head, body []byte, err error) {
+func exchange(c net.Conn, out []byte) (h Head, body []byte, err error) {
 	head := make([]byte, HeadBytes)
-	if err = c.SetDeadline(time.Now().Add(allowance.Extend(connectTimeout))); err == nil {
+	if err = c.SetDeadline(time.Now().Add(connectTimeout)); err == nil {
 		_, err = c.Write(out)
 	}
 	if err == nil {

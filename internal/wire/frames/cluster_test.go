@@ -15,11 +15,13 @@ import (
 
 type identifiedSeq struct {
 	seqpb.Seq
-	allocs atomic.Int32
+	allocs      atomic.Int32
+	provisional bool
 }
 
-func (*identifiedSeq) ClusterID() string { return "ours" }
-func (*identifiedSeq) NodeName() string  { return "a1" }
+func (*identifiedSeq) ClusterID() string   { return "ours" }
+func (*identifiedSeq) NodeName() string    { return "a1" }
+func (s *identifiedSeq) Provisional() bool { return s.provisional }
 
 func (s *identifiedSeq) Alloc(context.Context, *seqpb.AllocRequest) (*seqpb.AllocReply, error) {
 	s.allocs.Add(1)
@@ -30,34 +32,30 @@ func (s *identifiedSeq) GetRoutes(context.Context, *seqpb.RoutesRequest) (*seqpb
 	return &seqpb.RouteTable{ClusterId: s.ClusterID()}, nil
 }
 
-// revisionZero makes a server report protocol revision 0, which does not support the Cluster frame.
-type revisionZero struct{ net.Conn }
-
-func (c revisionZero) Write(b []byte) (int, error) {
-	if len(b) == HeadBytes && Kind(b[4]) == Pong {
-		b = Append(nil, Pong, 0)
-	}
-	return c.Conn.Write(b)
+func serveIdentified(seq *identifiedSeq) net.Conn {
+	ours, theirs := net.Pipe()
+	go func() {
+		_, _ = io.ReadFull(theirs, make([]byte, len(Preface)))
+		NewService(seq, ServiceOptions{MaxMessageBytes: 1 << 20, Slow: time.Minute, Identity: seq}).Conn(context.Background(), theirs).Serve()
+	}()
+	return ours
 }
 
-func dialIdentified(t *testing.T, seq *identifiedSeq, oldServer bool) *Client {
-	o := ServiceOptions{MaxMessageBytes: 1 << 20, Slow: time.Minute}
-	if !oldServer {
-		o.Identity = seq
-	}
-	c := DialBy(func() (net.Conn, error) {
-		ours, theirs := net.Pipe()
-		if oldServer {
-			theirs = revisionZero{theirs}
-		}
-		go func() {
-			_, _ = io.ReadFull(theirs, make([]byte, len(Preface)))
-			NewService(seq, o).Conn(context.Background(), theirs).Serve()
-		}()
-		return ours, nil
-	})
+func dialIdentified(t *testing.T, seq *identifiedSeq) *Client {
+	c := DialBy(func() (net.Conn, error) { return serveIdentified(seq), nil })
 	t.Cleanup(func() { c.Close() })
 	return c
+}
+
+func TestServerSaysWhetherItIsProvisional(t *testing.T) {
+	for _, provisional := range []bool{false, true} {
+		conn := serveIdentified(&identifiedSeq{provisional: provisional})
+		got, err := Identify(conn)
+		conn.Close()
+		if want := (Identified{ClusterID: "ours", Node: "a1", Provisional: provisional}); got != want || err != nil {
+			t.Errorf("got %+v, %v, want %+v", got, err, want)
+		}
+	}
 }
 
 func allocWithRoutes(t *testing.T, c *Client, setVersion uint64) error {
@@ -66,7 +64,7 @@ func allocWithRoutes(t *testing.T, c *Client, setVersion uint64) error {
 
 func TestCallsRunOnlyInTheExpectedCluster(t *testing.T) {
 	seq := &identifiedSeq{}
-	c := dialIdentified(t, seq, false)
+	c := dialIdentified(t, seq)
 	var expected atomic.Value
 	c.ExpectCluster(func() string { return expected.Load().(string) })
 	for _, id := range []string{"theirs", "ours", "theirs"} {
@@ -84,27 +82,16 @@ func TestCallsRunOnlyInTheExpectedCluster(t *testing.T) {
 	}
 }
 
-func wantToldToUpgrade(t *testing.T, seq *identifiedSeq, err error) {
-	t.Helper()
-	if status.CodeOf(err) != seqpb.Code_CODE_INVALID_ARGUMENT || !strings.Contains(err.Error(), "upgrade") || seq.allocs.Load() != 0 {
-		t.Errorf("got %v after %d allocations", err, seq.allocs.Load())
-	}
-}
-
-func TestServerThatCannotCheckTheClusterIsRefused(t *testing.T) {
-	seq := &identifiedSeq{}
-	c := dialIdentified(t, seq, true)
-	c.ExpectCluster(seq.ClusterID)
-	wantToldToUpgrade(t, seq, allocWithRoutes(t, c, 9))
-}
-
 func TestClientThatFollowsRoutesMustNameItsCluster(t *testing.T) {
 	seq := &identifiedSeq{}
-	c := dialIdentified(t, seq, false)
+	c := dialIdentified(t, seq)
 	if _, err := c.GetRoutes(t.Context(), &seqpb.RoutesRequest{}); err != nil {
 		t.Errorf("routes: %v", err)
 	}
-	wantToldToUpgrade(t, seq, allocWithRoutes(t, c, 1))
+	err := allocWithRoutes(t, c, 1)
+	if status.CodeOf(err) != seqpb.Code_CODE_INVALID_ARGUMENT || !strings.Contains(err.Error(), "upgrade") || seq.allocs.Load() != 0 {
+		t.Errorf("got %v after %d allocations", err, seq.allocs.Load())
+	}
 	if err := allocWithRoutes(t, c, 0); err != nil {
 		t.Errorf("without routes: %v", err)
 	}

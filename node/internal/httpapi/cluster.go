@@ -30,7 +30,7 @@ func (a *API) checkCluster(w http.ResponseWriter, r *http.Request) *problem {
 		return &problem{
 			Status: http.StatusMisdirectedRequest, Kind: "wrong_cluster",
 			Detail: fmt.Sprintf("this node belongs to the cluster with ID %s, not %.64q", own, expected),
-			Remedy: "check the address; after a restore, use the new ID from seqctl status",
+			Remedy: "try another node, and check this one with seqctl status",
 		}
 	}
 }
@@ -50,7 +50,7 @@ func (a *API) nameCluster(w http.ResponseWriter) {
 
 // bindsTooEarly reports whether a response must not name the cluster, unless it has a result. A client stays with the
 // cluster of its first response with status 200, which a closed Set gives too, for routes or for a list of keys that
-// have all failed. The path /v1/ binds nobody, and lets a client of another cluster find out where its addresses lead.
+// have all failed. A client of another cluster would also count the name as a vote for leaving that cluster.
 func (a *API) bindsTooEarly(r *http.Request) bool {
-	return r.Header.Get(clusterHeader) == "" && r.URL.Path != "/v1/" && a.cfg.Provisional != nil && a.cfg.Provisional()
+	return r.Header.Get(clusterHeader) == "" && a.cfg.Provisional != nil && a.cfg.Provisional()
 }

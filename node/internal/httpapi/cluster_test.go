@@ -27,6 +27,11 @@ func TestProvisionalNodeNamesItsClusterOnlyWithAResult(t *testing.T) {
 			Client: func(context.Context) (*client.Client, error) { return sdk, nil },
 			Dialer: rpc.Dialer{Cluster: clusterID("id-1")}, Provisional: func() bool { return true },
 		})
+		vote := httptest.NewRecorder()
+		api.ServeHTTP(vote, httptest.NewRequest(http.MethodHead, "http://127.0.0.1/v1/", nil))
+		if got := vote.Header().Get("Seqsvr-Cluster-Id"); got != "" {
+			t.Errorf("the node votes for cluster %q", got)
+		}
 		for body, want := range map[string]string{
 			`{"key":"1"}`: "id-1", `{"keys":["1","2"]}`: "id-1", `{"key":"2"}`: "", `{"keys":["2"]}`: "",
 		} {
