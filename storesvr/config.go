@@ -238,7 +238,6 @@ func (c *Config) raftNode(changed *notify.Signal) raftnode.Config {
 	return raftnode.Config{
 		ID: c.ID, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
 		Peers: c.Peers, Bootstrap: c.Bootstrap, PeersAreAll: c.PeersAreAll, FoundClosed: c.FoundClosed, Timeout: c.RaftTimeout,
-		HasBucket:         c.BackupURL != "",
 		SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, SnapshotInterval: c.SnapshotInterval, RequestsMax: uint64(c.RequestIDs),
 		Changed: changed, Logger: c.Logger, Bugs: c.Bugs,
 	}

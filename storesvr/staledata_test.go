@@ -55,17 +55,20 @@ func TestLeaderRefusesToResumeSessionFromStaleSharedMemory(t *testing.T) {
 	}
 }
 
-func TestSetStopsServingWhenAllocSvrHasNewerStateThanStores(t *testing.T) {
-	for what, newer := range map[string]func(h *seqpb.Hello){
-		"a batch":                       func(h *seqpb.Hello) { h.BatchSent++; h.BatchAcked++ },
-		"an incarnation":                func(h *seqpb.Hello) { h.ResumeIncarnation++ },
-		"a session":                     func(h *seqpb.Hello) { h.ResumeSession = 77 },
-		"a session given out once more": func(h *seqpb.Hello) { h.ResumeSession = 2 },
+// newerThanTheStores has the ways in which session 1 of two can prove a rollback.
+var newerThanTheStores = map[string]func(h *seqpb.Hello){
+	"a batch":                       func(h *seqpb.Hello) { h.BatchSent++; h.BatchAcked++ },
+	"an incarnation":                func(h *seqpb.Hello) { h.ResumeIncarnation++ },
+	"a session":                     func(h *seqpb.Hello) { h.ResumeSession = 77 },
+	"a session given out once more": func(h *seqpb.Hello) { h.ResumeSession = 2 },
 
-		"an incarnation, without a batch":                func(h *seqpb.Hello) { h.BatchSent, h.BatchAcked = 0, 0; h.ResumeIncarnation++ },
-		"a session, without a batch":                     func(h *seqpb.Hello) { h.BatchSent, h.BatchAcked, h.ResumeSession = 0, 0, 77 },
-		"a session given out once more, without a batch": func(h *seqpb.Hello) { h.BatchSent, h.BatchAcked, h.ResumeSession = 0, 0, 2 },
-	} {
+	"an incarnation, without a batch":                func(h *seqpb.Hello) { h.BatchSent, h.BatchAcked = 0, 0; h.ResumeIncarnation++ },
+	"a session, without a batch":                     func(h *seqpb.Hello) { h.BatchSent, h.BatchAcked, h.ResumeSession = 0, 0, 77 },
+	"a session given out once more, without a batch": func(h *seqpb.Hello) { h.BatchSent, h.BatchAcked, h.ResumeSession = 0, 0, 2 },
+}
+
+func TestSetStopsServingWhenAllocSvrHasNewerStateThanStores(t *testing.T) {
+	for what, newer := range newerThanTheStores {
 		t.Run(what, func(t *testing.T) {
 			simulate(t, 3, nil, func(t *testing.T, g *group) {
 				a := g.attach(hello("a1"))
@@ -99,6 +102,110 @@ func TestSetStopsServingWhenAllocSvrHasNewerStateThanStores(t *testing.T) {
 				r, err := d.execute(state.Op{Kind: state.OpReserve, Key: d.anyKey(), Epoch: d.epoch(d.anyKey().Section(16)), Step: 10})
 				if err != nil || r.Results[0].Refusal != state.RefusedClosed {
 					t.Errorf("a reservation in a closed set: %+v %v", r, err)
+				}
+			})
+		})
+	}
+}
+
+// restartAll kills all stores, starts them again, and returns the Raft leader as soon as it is elected.
+func (g *group) restartAll() *Node {
+	for i := range g.n {
+		g.kill(nodeID(i))
+	}
+	g.startAll()
+	return g.elected()
+}
+
+func (g *group) elected() (leader *Node) {
+	for ; ; time.Sleep(10 * time.Millisecond) {
+		for _, n := range g.nodes {
+			if n.group.IsLeader() {
+				return n
+			}
+		}
+	}
+}
+
+func TestFirstLeaderAfterAFullStopHearsEvidenceBeforeItServes(t *testing.T) {
+	for what, newer := range newerThanTheStores {
+		t.Run(what, func(t *testing.T) {
+			simulate(t, 3, nil, func(t *testing.T, g *group) {
+				a, _ := g.pair()
+				a.reserve(a.anyKey(), 100)
+				a.crash()
+				first := g.restartAll()
+				at := func() *Node { return first }
+				time.Sleep(testTTL - 100*time.Millisecond)
+				for _, h := range []*seqpb.Hello{hello("a3"), a.resumeHello()} {
+					if r := g.attachAt(at, h).refusal; r.GetCode() != seqpb.RefusalCode_REFUSAL_NOT_READY {
+						t.Errorf("%s is told %+v", h.Node, r)
+					}
+				}
+				h := a.resumeHello()
+				newer(h)
+				if r := g.attachAt(at, h).refusal; !strings.Contains(r.GetMessage(), "old copy") || metaOf(t, first).Closed == "" {
+					t.Errorf("the witness is told %+v", r)
+				}
+			})
+		})
+	}
+}
+
+func TestOnlyAFullStopOfSeveralStoresCostsALease(t *testing.T) {
+	for _, stores := range []int{1, 3} {
+		simulate(t, stores, nil, func(t *testing.T, g *group) {
+			a := g.owner("a1")
+			expect := func(what string, wait time.Duration) {
+				t.Helper()
+				elected := time.Now()
+				if g.leader(); time.Since(elected).Round(testTTL/4) != wait {
+					t.Errorf("%s of %d: the leader served after %v, want %v", what, stores, time.Since(elected), wait)
+				}
+			}
+			g.restartAll()
+			if stores == 1 {
+				expect("the restart", 0)
+				return
+			}
+			expect("a full stop", testTTL)
+			if b := g.attach(a.resumeHello()); !b.welcome.GetResumed() {
+				t.Errorf("the session has not outlasted the wait: %+v", b.welcome)
+			}
+			for range 2 * stores {
+				time.Sleep(time.Second)
+				id := g.leader().cfg.ID
+				g.kill(id)
+				g.start(id)
+				g.elected()
+				expect("the restart of the leader", 0)
+			}
+		})
+	}
+}
+
+func TestLateEvidenceClosesTheSetOnce(t *testing.T) {
+	for what, newer := range newerThanTheStores {
+		t.Run(what, func(t *testing.T) {
+			simulate(t, 3, nil, func(t *testing.T, g *group) {
+				a, b := g.pair()
+				a.reserve(a.anyKey(), 100)
+				a.crash()
+				b.crash()
+				time.Sleep(time.Minute)
+				g.restartAll()
+				if c := g.attach(a.resumeHello()); c.welcome == nil || c.welcome.Resumed {
+					t.Fatalf("without evidence: %+v, %+v", c.welcome, c.refusal)
+				}
+				h := a.resumeHello()
+				newer(h)
+				if r := g.attach(h).refusal; !strings.Contains(r.GetMessage(), "old copy") {
+					t.Fatalf("the witness is told %+v", r)
+				}
+				_, err := g.leader().leader.Decree(t.Context(), state.Reopen{Margin: 1000})
+				testenv.Must(t, err)
+				if g.attach(h); metaOf(t, g.leader()).Closed != "" {
+					t.Error("the same evidence has closed the Set again")
 				}
 			})
 		})

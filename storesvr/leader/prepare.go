@@ -83,6 +83,9 @@ func (t *term) prepare() bool {
 			return false
 		}
 	}
+	if bootstrapped && !interrupted && !t.awaitEvidence() {
+		return false
+	}
 	if err := t.markStopped(); err != nil {
 		t.log.Warn("the sessions of stopped nodes could not be marked", zap.Error(err))
 		return false

@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -28,13 +27,15 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 	if h.ResumeSession == 0 {
 		return rep, notResumed("")
 	}
+	if err := t.closeIfRolledBack(ctx, h); err != nil {
+		return rep, err
+	}
 	id, from := terms.SessionID(h.ResumeSession), terms.Incarnation(h.ResumeIncarnation)
 	var ses *state.SessionState
-	var unknown, closed string
+	var closed string
 	var shows bool
 	if err := t.l.group.Read(func(st *state.State) {
-		shows = st.Meta.Genesis.Shows(h.Pass, id, h.Node)
-		unknown, closed = unknownToStores(&st.Meta, h), st.Meta.Closed
+		shows, closed = st.Meta.Genesis.Shows(h.Pass, id, h.Node), st.Meta.Closed
 		if s := st.Meta.Sessions[id]; s != nil {
 			c := *s
 			ses = &c
@@ -51,17 +52,6 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 		// Check the session token first. Otherwise, a forged request could make the checks below
 		// report data loss, which closes the Set.
 		return rep, notResumedf("node %q did not present the token of session %d", h.Node, id)
-	case unknown != "" && !t.l.cfg.Bugs.TrustOldStore:
-		// A deposed leader does not know the sessions that its successor has given out.
-		if err := t.confirm(ctx); err != nil {
-			return rep, err
-		}
-		reason := cmp.Or(closed, unknown+": an old copy of their data was put back")
-		rep, err = t.l.group.Propose(ctx, state.Close{Reason: reason})
-		if err != nil {
-			return rep, err
-		}
-		return rep, t.closed(reason)
 	case ses != nil && ses.Node != h.Node:
 		return rep, notResumedf("session %d belongs to node %q", id, ses.Node)
 	case ses != nil && from <= ses.Incarnation:
@@ -81,25 +71,6 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 		return rep, notResumedf("session %d is at incarnation %d, not %d", id, ses.Incarnation, from)
 	}
 	return t.proposeResume(ctx, h, from, why)
-}
-
-// unknownToStores describes a session or an incarnation that a node has had, but that the stores never gave it, or
-// returns "". The stores commit both before they give them out, so their data must have been rolled back. That matters
-// even if the node has issued nothing: other nodes may have, and in an exact space this one would repeat their numbers.
-func unknownToStores(m *state.Meta, h *seqpb.Hello) string {
-	id := terms.SessionID(h.ResumeSession)
-	switch ses := m.Sessions[id]; {
-	case h.Founding == "": // The session may be from another bootstrap.
-	case ses == nil:
-		if id > m.NextSession {
-			return fmt.Sprintf("node %q had session %d, which the stores do not know", h.Node, id)
-		}
-	case ses.Node != h.Node:
-		return fmt.Sprintf("node %q had session %d, which the stores have given to node %q since", h.Node, id, ses.Node)
-	case terms.Incarnation(h.ResumeIncarnation) > ses.Incarnation:
-		return fmt.Sprintf("node %q had incarnation %d of session %d, which the stores do not know", h.Node, h.ResumeIncarnation, id)
-	}
-	return ""
 }
 
 // proposeResume commits a request to resume a session. It does so even for an unknown session,

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -105,7 +106,11 @@ func (l *Store) Session(s seqpb.Store_SessionServer) error {
 	if h.err != nil {
 		return h.err
 	}
-	t := l.acting()
+	t := l.term.Load()
+	hearing := t != nil && t.hearing.Load()
+	if !hearing {
+		t = l.acting()
+	}
 	if t == nil {
 		if raft := l.group.Status(); raft.Leader != "" {
 			l.redirected.Store(&redirect{raft.Term, h.at})
@@ -117,6 +122,9 @@ func (l *Store) Session(s seqpb.Store_SessionServer) error {
 	}
 	if proven := access.From(ctx).Node; proven != "" && proven != h.msg.Hello.Node {
 		return l.refuse(s, status.Invalidf("it claims to be %q, but its certificate names %q", h.msg.Hello.Node, proven))
+	}
+	if hearing {
+		return l.refuse(s, cmp.Or(t.closeIfRolledBack(ctx, h.msg.Hello), raftnode.ErrNotLeader))
 	}
 	if h.msg.Hello.ClaimMs != 0 {
 		return l.answerClaim(ctx, t, s, h)

@@ -42,6 +42,8 @@ type term struct {
 	bootstrap Bootstrap
 	duties    []Duty
 	ready     atomic.Bool
+	// hearing is set during awaitEvidence.
+	hearing atomic.Bool
 	// waits says why prepare waits for the bucket. It is nil otherwise.
 	waits atomic.Pointer[string]
 	wake  chan struct{}

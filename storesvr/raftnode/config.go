@@ -56,8 +56,6 @@ type Config struct {
 	// effect of FoundClosed. While that is unknown, whyUnknown says why, and this node bootstraps nothing.
 	// It must not block.
 	LostData func() (lost bool, whyUnknown string)
-	// HasBucket says that a leader may wait for a bucket until the Set is verified. See Group.Verified.
-	HasBucket bool
 	// Timeout is how long a follower waits to hear from the leader before it starts an election.
 	Timeout time.Duration
 	// SnapshotThreshold, TrailingLogs and SnapshotInterval are documented in storesvr.Config.

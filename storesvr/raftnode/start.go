@@ -89,9 +89,7 @@ func (g *Group) start(tr raft.Transport) error {
 		g.introducer.SetHost(g.host)
 	}
 	g.wg.Go(g.host.runPeerExchange)
-	if g.cfg.HasBucket {
-		g.wg.Go(g.announceVerified)
-	}
+	g.wg.Go(g.announceVerified)
 	g.wg.Go(g.compared.run)
 	g.wg.Go(g.compactByBytes)
 	g.wg.Go(g.enableWAL)

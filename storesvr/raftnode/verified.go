@@ -2,8 +2,8 @@ package raftnode
 
 // Only a restart of all stores can roll a Set's data back unnoticed, because a store that keeps running
 // knows its peers' generation tokens. After such a restart, the first leader compares the data with the
-// backups in the bucket. The handshake passes the result on to each store that starts later, so that
-// elections and rolling restarts do not depend on the bucket.
+// backups, and waits for the evidence of the AllocSvrs. The handshake passes the result on to each store that starts
+// later, so that elections and rolling restarts wait for neither.
 
 // Verified reports whether a leader has served or closed the Set since all of its stores were last down.
 func (g *Group) Verified() bool { return g.host.verified.Load() }

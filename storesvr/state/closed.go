@@ -31,6 +31,7 @@ func (c Close) apply(s *State, index uint64, rep *Reply) Refusal {
 		}
 	}
 	s.Meta.NextSession += sessionsSkipped
+	s.Meta.Ended = nil // The margin of the reopening covers whatever a later AllocSvr could prove.
 	for i := range s.Meta.Sections {
 		st := &s.Meta.Sections[i]
 		if st.Packed { // An owner may have accepted the parcel in the part of the history that was lost.
@@ -114,7 +115,7 @@ func (m *Meta) isStale(id terms.SessionID, incarnation terms.Incarnation, acked 
 	if acked == 0 {
 		return false
 	}
-	ses, ok := m.Sessions[id]
+	ses, ok := m.ProgressOf(id)
 	if !ok {
 		return id > m.NextSession
 	}

@@ -35,3 +35,34 @@ func TestListOfLostNodesIsUpdatedAndLimitedInSize(t *testing.T) {
 		t.Errorf("%d entries, starting with %v", len(s.Lost), s.Lost[0])
 	}
 }
+
+func TestEndedSessionsAreRememberedUntilTheSetCloses(t *testing.T) {
+	s := &State{Sessions: map[terms.SessionID]*SessionState{}}
+	end := func(graceful bool) terms.SessionID {
+		Register{Node: "a1", Addr: "h:1"}.apply(s, 1, &Reply{})
+		id := s.NextSession
+		s.Sessions[id].LastBatch = 5
+		if graceful {
+			Leave{Session: id, Incarnation: 1, Done: true}.apply(s, 1, &Reply{})
+		} else {
+			Expire{Session: id, Incarnation: 1}.apply(s, 1, &Reply{})
+		}
+		return id
+	}
+	s.Version = 10
+	if id := end(false); s.isStale(id, 1, 6) || s.Ended != nil {
+		t.Fatalf("an old log has recorded %v", s.Ended)
+	}
+	s.Version = 11
+	for i := range endedMax + 1 {
+		if id := end(i%2 == 0); s.isStale(id, 1, 5) || !s.isStale(id, 1, 6) || !s.isStale(id, 2, 5) {
+			t.Fatalf("session %d is misjudged", id)
+		}
+	}
+	if len(s.Ended) != endedMax || s.Ended[0].ID != 3 {
+		t.Errorf("%d entries, starting with %v", len(s.Ended), s.Ended[0])
+	}
+	if (Close{Reason: "a test"}).apply(s, 1, &Reply{}); s.isStale(3, 1, 6) {
+		t.Error("the same rollback would close the Set again")
+	}
+}

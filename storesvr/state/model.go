@@ -102,6 +102,9 @@ type Meta struct {
 	Generated requestlog.Log `since:"never"`
 	// Evicted covers the IDs that Generated has dropped.
 	Evicted requestlog.Evicted `since:"6"`
+	// Ended lists the sessions that have ended since the Set was last closed, oldest first; see ended.go. The
+	// slice is never changed in place.
+	Ended []SessionProgress `since:"11"`
 	// Parcels holds the packed counters of the sections that are being handed over (see parcels.go).
 	// It is stored like Requests, and backups leave it out too. A list of parts is never changed in
 	// place.

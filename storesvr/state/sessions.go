@@ -73,6 +73,7 @@ func (c Expire) apply(s *State, index uint64, _ *Reply) Refusal {
 	}
 	s.end(index, c.Session)
 	s.recordLost(ses)
+	s.recordEnded(ses)
 	return OK
 }
 
@@ -104,6 +105,7 @@ func (c Leave) apply(s *State, index uint64, _ *Reply) Refusal {
 	}
 	s.endWaiting(c.Session)
 	delete(s.Meta.Sessions, c.Session)
+	s.recordEnded(ses)
 	s.Meta.RouteVersion = index
 	return OK
 }

@@ -72,6 +72,9 @@ func (m *Meta) marksSalted() bool { return m.ClusterVersion() >= 7 }
 // allowsSpaceLists reports whether a user can be restricted to several spaces.
 func (m *Meta) allowsSpaceLists() bool { return m.ClusterVersion() >= 7 }
 
+// recordsEndedSessions reports whether a session that ends is added to Meta.Ended.
+func (m *Meta) recordsEndedSessions() bool { return m.ClusterVersion() >= 11 }
+
 // ClusterVersion is the version that every node of the Set understands. No
 // command or field of a later version is replicated.
 func (m *Meta) ClusterVersion() uint32 { return max(1, m.Version) }
