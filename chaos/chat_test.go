@@ -92,7 +92,7 @@ func newChat(t *testing.T, f *fleet) *chat {
 	db.SetMaxOpenConns(10)
 	db.SetMaxIdleConns(10)
 	numbers := dialClient(t, f.p.Addrs()...)
-	log, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: "conv", Grace: 200 * time.Millisecond})
+	log, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: "conv", Table: "messages", Grace: 200 * time.Millisecond})
 	must(t, err)
 	_, err = db.Exec(log.Schema())
 	must(t, err)

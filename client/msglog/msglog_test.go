@@ -1,6 +1,7 @@
 package msglog_test
 
 import (
+	"fmt"
 	"net"
 	"strings"
 	"testing"
@@ -66,5 +67,25 @@ func TestUnreachableDatabaseIsNotBlamedOnTheTable(t *testing.T) {
 	must(t, err)
 	if _, err := log.Tail(t.Context(), "room", 1); err == nil || !strings.Contains(err.Error(), "connecting to the database") || strings.Contains(err.Error(), "table") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestOnlyTheSpaceChatHasADefaultTable(t *testing.T) {
+	for _, c := range []struct{ space, table, want string }{
+		{"chat", "", "EXISTS messages ("},
+		{"", "", "EXISTS messages ("},
+		{"uid", "inboxes", "EXISTS inboxes ("},
+		{"conv", "messages", "EXISTS messages ("},
+		{"uid", "", "set Config.Table"},
+		{"conv", "", "set Config.Table"},
+	} {
+		log, err := msglog.New(nil, msglog.Config{Dialect: msglog.PostgreSQL, Space: c.space, Table: c.table})
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = log.Schema()
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %s", c, got)
+		}
 	}
 }

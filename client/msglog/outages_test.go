@@ -38,7 +38,7 @@ func TestApplicationOutlastsAnAbsentAndAWrongCluster(t *testing.T) {
 	must(t, err)
 	defer numbers.Close()
 	db := logtest.Database{Driver: "postgres", Source: servers.PostgreSQL(t, "postgres", "fsync=off")}.Open(t)
-	log, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: "uid"})
+	log, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: "uid", Table: "messages"})
 	must(t, err)
 	logtest.Exec(t, db, log.Schema(), "INSERT INTO messages VALUES ('1', 1, 1, 0, 'old', NULL)")
 	var reported atomic.Pointer[error]

@@ -100,7 +100,7 @@ func (r sqlRoom) foreignTables() {
 		}
 	}
 	create(strings.Replace(schema, "BYTEA", "TEXT", 1))
-	sharing, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: &jumpyCounter{}, Space: "conv", ShareTransactions: true})
+	sharing, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: &jumpyCounter{}, Space: "conv", Table: "messages", ShareTransactions: true})
 	must(r, err)
 	_, err = sharing.Append(r.Context(), "room", "a", nil)
 	r.failsWith(err, "than BYTEA")

@@ -45,7 +45,7 @@ func (r sqlRoom) longLists() {
 func (r sqlRoom) slowCallbackStatement() {
 	db := logtest.Database{Driver: "postgres", Source: r.source}.Open(r.T)
 	db.SetMaxOpenConns(1)
-	log, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: &jumpyCounter{}, Space: "conv"})
+	log, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: &jumpyCounter{}, Space: "conv", Table: "messages"})
 	must(r, err)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()

@@ -141,7 +141,7 @@ func (r sqlRoom) racesWithBatches() {
 	for i := range rooms {
 		room, numbers := fmt.Sprint("room", i), &jumpyCounter{}
 		// The grace period lets a batch repeat its transaction. The functions have none.
-		log, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: "conv", Grace: 40 * time.Millisecond, ShareTransactions: true})
+		log, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: "conv", Table: "messages", Grace: 40 * time.Millisecond, ShareTransactions: true})
 		must(r, err)
 		// send returns 0 if the message needs another number.
 		send := func(viaGo bool, id string) (seq int64, err error) {

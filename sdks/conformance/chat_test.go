@@ -65,6 +65,14 @@ func TestChat(t *testing.T) {
 		testGateway(&chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: "uid", room: "1"})
 	})
 	for _, language := range languages() {
+		t.Run("OtherSpaceNeedsATable/"+language, func(t *testing.T) {
+			args := append(chatProgram(language), "send", "uid", "1001")
+			cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
+			cmd.Env = append(os.Environ(), "PYTHONPATH=../python/src")
+			if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "set MSGLOG_SCHEMA") {
+				t.Errorf("got %s, %v", out, err)
+			}
+		})
 		t.Run("FanOut/"+language, func(t *testing.T) {
 			_, err := db.Exec("DROP TABLE IF EXISTS messages CASCADE;" + string(functions))
 			must(t, err)
@@ -176,14 +184,19 @@ func (r *chat) start(language, command string) *chatter {
 	return r.startIn(language, command, []string{r.room})
 }
 
-func (r *chat) startIn(language, command string, rooms []string) *chatter {
-	args := map[string][]string{
+// chatProgram returns the command line of a language's chat example.
+func chatProgram(language string) []string {
+	return map[string][]string{
 		"go":     {os.Args[0], goChatArgument},
 		"node":   {"node", "../node/examples/chat.mjs"},
 		"python": {"../python/.venv/bin/python", "../python/examples/chat.py"},
 		"java": {"java", "-XX:-UsePerfData", "-XX:TieredStopAtLevel=1", "-cp", "../java/client/target/classes:../java/conformance/target/driver.jar",
 			"../java/examples/Chat.java"},
 	}[language]
+}
+
+func (r *chat) startIn(language, command string, rooms []string) *chatter {
+	args := chatProgram(language)
 	p := &chatter{language: language, relay: startRelayTo(r.t, "127.0.0.1", r.port)}
 	_, port, _ := net.SplitHostPort(p.relay.addr)
 	p.cmd = exec.Command(args[0], slices.Concat(args[1:], []string{command, r.space}, rooms)...)
@@ -191,6 +204,9 @@ func (r *chat) startIn(language, command string, rooms []string) *chatter {
 		"SEQ_SERVER=" + strings.Join(r.cluster.addrs(), ","), "PYTHONPATH=../python/src",
 		"PGHOST=127.0.0.1", "PGPORT=" + port, "PGUSER=test", "PGDATABASE=postgres", "JDBC_URL=jdbc:postgresql://" + p.relay.addr + "/postgres?user=test",
 	})
+	if r.space != exact {
+		p.cmd.Env = append(p.cmd.Env, "MSGLOG_SCHEMA=public")
+	}
 	var stderr strings.Builder
 	p.cmd.Stderr, p.cmd.SysProcAttr = &stderr, cluster.ChildAttr()
 	stdout, err := p.cmd.StdoutPipe()

@@ -35,7 +35,7 @@ func goChat(command, space, room string) error {
 	if err != nil {
 		return err
 	}
-	log, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: space})
+	log, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Space: space, Table: "messages"})
 	if err != nil {
 		return err
 	}

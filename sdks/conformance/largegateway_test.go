@@ -142,7 +142,7 @@ func startLargeGateway(r *chat) *largeGateway {
 	pool, err := sql.Open("postgres", "postgres://test@127.0.0.1:"+r.port+"/postgres?sslmode=disable&binary_parameters=yes")
 	must(r.t, err)
 	pool.SetMaxIdleConns(3)
-	log, err := msglog.New(pool, msglog.Config{Dialect: msglog.PostgreSQL, Space: r.space})
+	log, err := msglog.New(pool, msglog.Config{Dialect: msglog.PostgreSQL, Space: r.space, Table: "messages"})
 	must(r.t, err)
 	_, err = pool.Exec(log.Schema())
 	must(r.t, err)

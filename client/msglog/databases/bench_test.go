@@ -98,7 +98,7 @@ func BenchmarkLongHistory(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			ctx, d, numbers := b.Context(), start(b), clienttest.Start(b, 1).Client(b)
 			db := d.Open(b)
-			messages, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: numbers, Space: "conv"})
+			messages, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: numbers, Space: "conv", Table: "messages"})
 			must(b, err)
 			_, err = db.Exec(messages.Schema())
 			must(b, err)

@@ -27,7 +27,7 @@ func startChanges(t *testing.T, d database) (context.Context, *changes.Server) {
 func startChangesWith(t *testing.T, d database, numbers *client.Client) (context.Context, *changes.Server) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
-	server, err := changes.NewServer(d.Open(t), msglog.Config{Dialect: d.Dialect, Numbers: numbers, Space: "conv", ShareTransactions: true})
+	server, err := changes.NewServer(d.Open(t), msglog.Config{Dialect: d.Dialect, Numbers: numbers, Space: "conv", Table: "messages", ShareTransactions: true})
 	must(t, err)
 	must(t, server.Migrate(ctx))
 	return ctx, server

@@ -177,7 +177,7 @@ func testReplicas(t *testing.T, isMySQL bool) {
 
 	app := a.database
 	app.Source = strings.Replace(app.Source, "root@", "app@", 1)
-	log, err := msglog.New(app.Open(t), msglog.Config{Dialect: msglog.MySQL, Numbers: clienttest.Start(t, 1).Client(t), Space: "conv"})
+	log, err := msglog.New(app.Open(t), msglog.Config{Dialect: msglog.MySQL, Numbers: clienttest.Start(t, 1).Client(t), Space: "conv", Table: "messages"})
 	must(t, err)
 	entries := make([]msglog.Entry, 40)
 	for i := range entries {

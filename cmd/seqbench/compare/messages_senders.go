@@ -126,7 +126,7 @@ func storeWithCounters(ctx context.Context, db *sql.DB, rows []messageRow, numbe
 
 // newLogSender uses the package msglog.
 func newLogSender(ctx context.Context, server appServer) (messageSender, error) {
-	log, err := msglog.New(server.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: server.sdk, Space: space, ShareTransactions: true})
+	log, err := msglog.New(server.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: server.sdk, Space: space, Table: "messages", ShareTransactions: true})
 	return func(rows []messageRow, numbers []uint64) error {
 		ctx, cancel := context.WithTimeout(ctx, messageTimeout)
 		defer cancel()

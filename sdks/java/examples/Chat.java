@@ -2,12 +2,14 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import io.github.seqsvr.Result;
 import io.github.seqsvr.SeqsvrClient;
+import io.github.seqsvr.SeqsvrException;
 import io.github.seqsvr.Space;
 import io.github.seqsvr.Watch;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
+import java.sql.SQLWarning;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -27,11 +29,21 @@ import java.util.stream.LongStream;
  * Chat.java load SPACE ROOM       stores all those lines in one room, in order and in batches
  * Chat.java follow SPACE ROOM...  prints the rooms' messages
  * </pre>
+ *
+ * <p>Each space needs its own table. Unless SPACE is chat, set MSGLOG_SCHEMA to the schema that has its table and
+ * functions.
  */
 public class Chat {
     private static final int TICK_MILLIS = 50;
     private static final int ROOMS_PER_QUERY = 2000; // the functions take at most 5,000
     private static final int BATCH = 500;
+    private static final String SCHEMA = System.getenv().getOrDefault("MSGLOG_SCHEMA", "");
+
+    /** Prepares a call of one of the log's functions, with four arguments. */
+    static PreparedStatement prepare(Connection db, String function) throws Exception {
+        String schema = SCHEMA.isEmpty() ? "" : '"' + SCHEMA.replace("\"", "\"\"") + "\".";
+        return db.prepareStatement("SELECT * FROM " + schema + function + "(?, ?, ?, ?)");
+    }
 
     /** Stores a message in each room or inbox. After an exception, call it again with the same ID. */
     static List<Long> send(Connection db, Space space, List<String> rooms, String id, String text) throws Exception {
@@ -43,7 +55,7 @@ public class Chat {
         Map<String, Long> numbers = new HashMap<>();
         Map<String, Long> stored = new HashMap<>();
         space.allocMany(rooms, 1, id).forEach(result -> numbers.put(result.key(), result.get().first()));
-        try (PreparedStatement append = db.prepareStatement("SELECT * FROM msglog_append_many(?, ?, ?, ?)")) {
+        try (PreparedStatement append = prepare(db, "msglog_append_many")) {
             for (int tries = 0; tries < 1000; tries++) {
                 append.setArray(1, db.createArrayOf("text", numbers.keySet().toArray()));
                 append.setArray(2, db.createArrayOf("int8", numbers.values().toArray()));
@@ -75,7 +87,7 @@ public class Chat {
     /** Stores messages in order. After an exception, call it again with the same messages, in any grouping. */
     static List<Long> sendBatch(Connection db, Space space, String room, List<String> ids, List<byte[]> bodies)
             throws Exception {
-        try (PreparedStatement append = db.prepareStatement("SELECT * FROM msglog_append_batch(?, ?, ?, ?)")) {
+        try (PreparedStatement append = prepare(db, "msglog_append_batch")) {
             append.setArray(1, db.createArrayOf("text", Collections.nCopies(ids.size(), room).toArray()));
             append.setArray(3, db.createArrayOf("text", ids.toArray()));
             append.setArray(4, db.createArrayOf("bytea", bodies.toArray(new byte[0][])));
@@ -133,9 +145,13 @@ public class Chat {
             Optional<Result<Long>> update = watch.poll(behind.isEmpty() ? Duration.ofHours(1) : Duration.ZERO);
             for (; update.isPresent(); update = watch.poll(Duration.ZERO)) {
                 String room = update.get().key();
-                long number = update.get().get();
-                if (number > cursors.get(room)) {
-                    behind.put(room, new Report(room, number, System.nanoTime(), 1));
+                try {
+                    long number = update.get().get();
+                    if (number > cursors.get(room)) {
+                        behind.put(room, new Report(room, number, System.nanoTime(), 1));
+                    }
+                } catch (SeqsvrException e) { // The other rooms go on.
+                    System.err.println(room + " " + e.getMessage());
                 }
             }
             long now = tick;
@@ -149,7 +165,7 @@ public class Chat {
 
     static void push(Connection db, List<Report> due, Map<String, Long> cursors, Map<String, Report> behind)
             throws Exception {
-        try (PreparedStatement read = db.prepareStatement("SELECT * FROM msglog_follow_many(?, ?, ?, ?)")) {
+        try (PreparedStatement read = prepare(db, "msglog_follow_many")) {
             long now = System.nanoTime();
             read.setArray(1, db.createArrayOf("text", due.stream().map(Report::room).toArray()));
             read.setArray(2, db.createArrayOf("int8", due.stream().map(r -> cursors.get(r.room())).toArray()));
@@ -168,12 +184,20 @@ public class Chat {
                 behind.computeIfPresent(room, (_, r) -> cursor >= r.number() ? null
                         : new Report(room, r.number(), r.nanos(), waits ? Math.min(2 * r.pause(), 16) : 1));
             }
+            for (SQLWarning warning = read.getWarnings(); warning != null; warning = warning.getNextWarning()) {
+                System.err.println(warning.getMessage()); // It names a room that is stuck.
+            }
         }
     }
 
     public static void main(String[] args) throws Exception {
         if (args.length < 3 || !args[0].matches(args.length == 3 ? "send|follow|load" : "send|follow")) {
             System.err.println("usage: Chat.java send|follow SPACE ROOM..., or Chat.java load SPACE ROOM");
+            System.exit(1);
+        }
+        if (SCHEMA.isEmpty() && !args[1].equals("chat")) {
+            System.err.println("only the space chat has a default table: set MSGLOG_SCHEMA to a schema that only "
+                    + args[1] + " uses");
             System.exit(1);
         }
         List<String> rooms = List.of(args).subList(2, args.length);

@@ -3,22 +3,33 @@
 Usage: chat.py send SPACE ROOM...    stores each line "ID TEXT" of its input in the rooms, and prints its numbers
        chat.py load SPACE ROOM       stores all those lines in one room, in order and in batches
        chat.py follow SPACE ROOM...  prints the rooms' messages
+
+Each space needs its own table. Unless SPACE is chat, set MSGLOG_SCHEMA to the schema that has its table and functions.
 """
 
 import asyncio
 import itertools
+import os
 import signal
 import sys
 import time
 from dataclasses import dataclass
+from typing import LiteralString
 
 import psycopg
+from psycopg import sql
 
 import seqsvr
 
 TICK = 0.05
 ROOMS_PER_QUERY = 2000  # the functions take at most 5,000
 BATCH = 500
+
+
+def in_schema(query: LiteralString) -> sql.Composed:
+    """Replaces {} with the schema of the functions, or with nothing for the default table."""
+    schema = os.environ.get("MSGLOG_SCHEMA")
+    return sql.SQL(query).format(sql.Identifier(schema) + sql.SQL(".") if schema else sql.SQL(""))
 
 
 def send(db: psycopg.Connection, space: seqsvr.Space, rooms: list[str], message_id: str, text: str) -> list[int]:
@@ -30,7 +41,7 @@ def send(db: psycopg.Connection, space: seqsvr.Space, rooms: list[str], message_
     for _ in range(1000):
         values = (list(numbers), list(numbers.values()), message_id, text.encode())
         taken = []
-        for room, outcome, seq in db.execute("SELECT * FROM msglog_append_many(%s, %s::bigint[], %s, %s)", values):
+        for room, outcome, seq in db.execute(in_schema("SELECT * FROM {}msglog_append_many(%s, %s::bigint[], %s, %s)"), values):
             if outcome in ("stored", "duplicate"):
                 stored[room] = seq
                 del numbers[room]
@@ -52,7 +63,7 @@ def send_batch(db: psycopg.Connection, space: seqsvr.Space, room: str, ids: list
         # A message's ID must not be the request ID of a range.
         first = first or space.alloc(room, len(ids)).first
         values = ([room] * len(ids), list(range(first, first + len(ids))), ids, [text.encode() for text in texts])
-        rows = db.execute("SELECT outcome, stored_seq FROM msglog_append_batch(%s, %s::bigint[], %s, %s)", values).fetchall()
+        rows = db.execute(in_schema("SELECT outcome, stored_seq FROM {}msglog_append_batch(%s, %s::bigint[], %s, %s)"), values).fetchall()
         outcomes = [outcome for outcome, _ in rows]
         if "taken" in outcomes:
             first = 0
@@ -91,9 +102,9 @@ async def follow(db: psycopg.AsyncConnection, space: seqsvr.AsyncSpace, rooms: l
 
     async def listen() -> None:
         async for update in space.watch(rooms):
-            if update.error:
-                raise update.error
-            if update.current > cursors[update.key]:
+            if update.error:  # The other rooms go on.
+                print(update.key, update.error, file=sys.stderr)
+            elif update.current > cursors[update.key]:
                 behind[update.key] = Report(update.current, time.monotonic())
                 news.set()
 
@@ -110,7 +121,7 @@ async def follow(db: psycopg.AsyncConnection, space: seqsvr.AsyncSpace, rooms: l
     async def read(due: dict[str, Report]) -> None:
         waited = [(time.monotonic() - report.time) * 1000 for report in due.values()]
         values = (list(due), [cursors[room] for room in due], [report.number for report in due.values()], waited)
-        query = "SELECT room, next_cursor, waiting, seq, body FROM msglog_follow_many(%s, %s::bigint[], %s::bigint[], %s)"
+        query = in_schema("SELECT room, next_cursor, waiting, seq, body FROM {}msglog_follow_many(%s, %s::bigint[], %s::bigint[], %s)")
         for room, cursor, waiting, seq, body in await (await db.execute(query, values)).fetchall():
             if seq is not None:  # A real gateway queues it for the device, and drops a device that is too slow.
                 print(room, seq, (body or b"").decode(errors="replace"), flush=True)
@@ -139,6 +150,7 @@ def run_loader(space: str, room: str) -> None:
 
 async def run_gateway(space: str, rooms: list[str]) -> None:
     async with await psycopg.AsyncConnection.connect(autocommit=True, prepare_threshold=None) as db, seqsvr.AsyncClient() as client:
+        db.add_notice_handler(lambda warning: print(warning.message_primary, file=sys.stderr))  # It names a room that is stuck.
         await follow(db, client.space(space), rooms)
 
 
@@ -146,6 +158,8 @@ if __name__ == "__main__":
     # psycopg answers Ctrl-C by cancelling its call. A commit would then stop waiting for the standby, and show its rows.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     match sys.argv[1:]:
+        case [_, space, *_] if space != "chat" and not os.environ.get("MSGLOG_SCHEMA"):
+            sys.exit(f"only the space chat has a default table: set MSGLOG_SCHEMA to a schema that only {space} uses")
         case ["send", space, room, *more]:
             run_sender(space, [room, *more])
         case ["load", space, room]:

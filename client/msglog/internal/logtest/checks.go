@@ -1,8 +1,6 @@
 package logtest
 
 import (
-	"database/sql"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -119,34 +117,4 @@ func (d Database) unsafeTables(t *testing.T) {
 			Exec(t, db, "SET GLOBAL read_only = 0")
 		}
 	}
-}
-
-// Each pool stands for another process.
-func (d Database) defaultTable(t *testing.T) {
-	db := d.Open(t)
-	use := func(db *sql.DB, space, table string) error {
-		log, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Space: space, Table: table})
-		if err != nil {
-			return err
-		}
-		Exec(t, db, log.Schema())
-		_, err = log.Latest(t.Context(), []string{"1001"})
-		return err
-	}
-	refused := func(err error) {
-		t.Helper()
-		if err == nil || !strings.Contains(err.Error(), "set Config.Table") {
-			t.Errorf("a second space got %v", err)
-		}
-	}
-	Exec(t, db, "DROP TABLE messages")
-	must(t, errors.Join(use(db, "group-chat", ""), use(db, "group-chat", ""), use(d.Open(t), "group-chat", ""), use(db, "", "")))
-	refused(use(d.Open(t), "group", ""))
-	must(t, errors.Join(use(db, "uid", "inboxes"), use(db, "renamed", "messages")))
-
-	// This table is not marked, like one from postgresql.sql.
-	db = d.Open(t)
-	Exec(t, db, "DROP TABLE messages")
-	must(t, errors.Join(use(db, "", ""), use(db, "chat", "")))
-	refused(use(db, "uid", ""))
 }

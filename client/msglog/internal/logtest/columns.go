@@ -76,7 +76,7 @@ func (d Database) OwnColumns(t *testing.T) {
 	d.recreateTable(t, db, types)
 	ctx, numbers := t.Context(), newNumbers(t)
 	cfg := msglog.Config{
-		Dialect: d.Dialect, Numbers: numbers, Space: "conv", Grace: 20 * time.Millisecond, ShareTransactions: true,
+		Dialect: d.Dialect, Numbers: numbers, Space: "conv", Table: "messages", Grace: 20 * time.Millisecond, ShareTransactions: true,
 		Columns: []string{"user", "target", "extra", "device"}, Visible: "target IS NULL",
 	}
 	log, err := msglog.New(db, cfg)

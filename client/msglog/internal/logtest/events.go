@@ -69,7 +69,7 @@ func (d Database) runEvents(t *testing.T) {
 		"an outage is not blamed on it": func(r room) { r.outage(d) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			test(room{t, db, msglog.Config{Dialect: d.Dialect, Space: "conv", Grace: 20 * time.Millisecond}})
+			test(room{t, db, msglog.Config{Dialect: d.Dialect, Space: "conv", Table: "messages", Grace: 20 * time.Millisecond}})
 		})
 	}
 }

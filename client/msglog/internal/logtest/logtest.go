@@ -54,7 +54,7 @@ func inBackground(call func() error) (result func() error) {
 
 // newLog returns a Log on the table that Run has created.
 func (d Database) newLog(t testing.TB, db *sql.DB, numbers msglog.Allocator, grace time.Duration) *msglog.Log {
-	log, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: numbers, Space: "conv", Grace: grace, ShareTransactions: d.Share})
+	log, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: numbers, Space: "conv", Table: "messages", Grace: grace, ShareTransactions: d.Share})
 	must(t, err)
 	return log
 }
@@ -99,7 +99,6 @@ func Run(t *testing.T, d Database) {
 	t.Run("own columns", d.OwnColumns)
 	t.Run("rejected entries", d.rejectedEntries)
 	t.Run("unsafe tables", d.unsafeTables)
-	t.Run("the default table serves one space", d.defaultTable)
 }
 
 // runWrites runs the tests of appends that apply with and without shared transactions.
@@ -125,7 +124,7 @@ func (d Database) runCases(t *testing.T, db *sql.DB) {
 	maps.Copy(all, orderCases)
 	for name, test := range all {
 		t.Run(name, func(t *testing.T) {
-			test(room{t, db, msglog.Config{Dialect: d.Dialect, Space: "conv", Grace: 20 * time.Millisecond, ShareTransactions: d.Share}})
+			test(room{t, db, msglog.Config{Dialect: d.Dialect, Space: "conv", Table: "messages", Grace: 20 * time.Millisecond, ShareTransactions: d.Share}})
 		})
 	}
 }

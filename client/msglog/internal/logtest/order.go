@@ -65,7 +65,7 @@ var orderCases = map[string]func(room){
 		})
 		log, err := msglog.New(r.db, r.cfg)
 		must(r, err)
-		crashing, err := msglog.New(r.db, msglog.Config{Dialect: r.cfg.Dialect, Space: "conv", Numbers: lost})
+		crashing, err := msglog.New(r.db, msglog.Config{Dialect: r.cfg.Dialect, Space: "conv", Table: "messages", Numbers: lost})
 		must(r, err)
 		if _, err := crashing.AppendBatch(r.Context(), r.entries("b c")); err == nil {
 			r.Fatal("the first call has succeeded")
