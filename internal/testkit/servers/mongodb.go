@@ -8,14 +8,15 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
-// MongoDB starts a server for the test, and returns its address.
-func MongoDB(t testing.TB) (addr string) {
+// MongoDB starts a server for the test, with any further flags, and returns its address.
+func MongoDB(t testing.TB, flags ...string) (addr string) {
 	t.Helper()
 	testenv.NeedPrograms(t, "mongod")
 	addr = testenv.FreeAddr(t)
 	host, port, _ := net.SplitHostPort(addr)
 	cmd := exec.CommandContext(t.Context(), "mongod", "--dbpath", t.TempDir(), "--bind_ip", host, "--port", port,
 		"--nounixsocket", "--wiredTigerCacheSizeGB", "0.25")
+	cmd.Args = append(cmd.Args, flags...)
 	cmd.SysProcAttr = childAttr(0)
 	must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
