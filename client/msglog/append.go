@@ -39,12 +39,13 @@ type Receipt struct {
 	// Conflict reports that the duplicate has a different body; see ErrConflict.
 	Conflict bool
 	// Err is set if the message is not stored, and repeating it cannot help. It matches ErrConflict, or it matches
-	// client.ErrInvalidArgument because the message is invalid or the database rejects its row.
+	// client.ErrInvalidArgument because the message is invalid, or the table refuses its row but accepts a void.
 	Err error
 }
 
 // ErrConflict means that the conversation has another message with the same ID, so the call's body is not stored.
-// Repeating the call does not help. A call with an empty body never conflicts.
+// Repeating the call does not help. A call with an empty body never conflicts, and neither does a stored body that
+// is NULL, as after an erasure.
 //
 // AppendMany and AppendBatch return this error only if all their other messages are stored. The receipts
 // tell which messages conflict.
@@ -62,7 +63,8 @@ func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) 
 // AppendWith is like Append, but also runs a callback in the transaction that stores the message,
 // for example to write an outbox row. If the callback fails, nothing is stored. The callback is not
 // called for a duplicate, and is called again if the commit fails. Keep it short, because the
-// conversation's readers wait for it. It must not append, because it could wait for itself.
+// conversation's readers wait for it. It must not append, because it could wait for itself. Give ctx a
+// deadline, so that the database ends the transaction even if this process freezes.
 //
 // The caller cannot supply its own transaction. The Log needs to roll back when it retries, and
 // needs to see the latest commits.

@@ -2,31 +2,58 @@ package msglog
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"testing"
 )
 
-type stateError struct{ state, text string }
+// These types have the shapes of the drivers' errors.
+type (
+	stateError struct{ error }
+	mysqlError struct {
+		error
+		Number   uint16
+		SQLState [5]byte
+	}
+	sqliteFieldError struct {
+		error
+		Code int
+	}
+)
 
-func (e stateError) Error() string    { return e.text }
-func (e stateError) SQLState() string { return e.state }
+func (e stateError) SQLState() string { return e.Error() }
 
-func TestOnlyAnErrorWithoutACodeIsALockByItsText(t *testing.T) {
+func TestOnlyTheCodeOfAnErrorCounts(t *testing.T) {
+	misleading := errors.New("Error 1205 (HY000): lock timeout, database is locked")
+	state := func(s string) error { return stateError{errors.New(s)} }
+	mysql := func(number uint16, s string) error { return &mysqlError{misleading, number, [5]byte([]byte(s))} }
 	for _, c := range []struct {
-		dialect Dialect
-		err     error
-		locked  bool
+		err               error
+		locked, transient bool
 	}{
-		{PostgreSQL, stateError{"55P03", "Abbruch wegen Zeitüberschreitung"}, true},
-		{PostgreSQL, stateError{"22P02", `invalid input syntax for type json: "lock timeout"`}, false},
-		{PostgreSQL, errors.New("canceling statement due to lock timeout"), true},
-		{MySQL, errors.New("Error 1205 (HY000): Lock wait timeout exceeded"), true},
-		{MySQL, errors.New("Error 1366 (HY000): Incorrect integer value: 'database is locked'"), false},
-		{SQLite, errors.New("database is locked"), true},
-		{SQLite, errors.New("disk I/O error"), false},
+		{state("55P03"), true, true},
+		{state("40P01"), false, true},
+		{state("53100"), false, true},
+		{state("57014"), false, true},
+		{state("25006"), false, true},
+		{state("22P02"), false, false},
+		{state("42501"), false, false},
+		{state("U0001"), false, false},
+		{mysql(1205, "HY000"), true, true},
+		{mysql(1213, "40001"), false, true},
+		{mysql(1114, "HY000"), false, true},
+		{mysql(1366, "HY000"), false, false},
+		{mysql(30001, "45000"), false, false},
+		{sqliteFieldError{misleading, 5}, true, true},
+		{sqliteFieldError{misleading, 13}, false, true},
+		{sqliteFieldError{misleading, 1}, false, false},
+		{sqliteFieldError{misleading, 19}, false, false},
+		{misleading, false, true},
+		{io.EOF, false, true},
 	} {
-		l := &Log{cfg: Config{Dialect: c.dialect}}
-		if got := l.isLocked(c.err); got != c.locked {
-			t.Errorf("isLocked(%q) = %t, want %t", c.err, got, c.locked)
+		err := fmt.Errorf("wrapped: %w", c.err)
+		if isLocked(err) != c.locked || isTransient(err) != c.transient {
+			t.Errorf("%#v: locked %t, transient %t", c.err, isLocked(err), isTransient(err))
 		}
 	}
 }

@@ -3,6 +3,8 @@ package msglog
 import (
 	"slices"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // A subscription whose read is due waits in one of two queues, and keeps its place whatever is reported
@@ -25,16 +27,39 @@ type readQueue struct {
 
 // read is the subscriptions that share a query.
 type read struct {
+	// subs, followers and limits have one element for each subscription. A limit is the rows that it expects.
 	subs      []*Subscription
 	followers []Follower
-	// limits has the rows that each subscription expects.
-	limits []int
-	// rows is how many it expects, and rowsMax is its queue's limit.
-	rows, rowsMax int
+	limits    []int
+	// rowsAt has the rows to read after each cursor, and rows is their sum.
+	rowsAt map[position]int
+	rows   int
+	// rowsMax and bytesMax limit the read.
+	rowsMax, bytesMax int
 }
 
-func (r *read) rowsOf(i int) int { return r.limits[i] }
-func (r *read) bytesMax() int    { return r.rowsMax * (readBytesMax / readRowsMax) }
+// newRead returns an empty read that is limited to so many rows, and to their share of readBytesMax. If the last messages
+// were large, fewer rows fit into those bytes. One conversation's followRows are always allowed, to pass a long gap.
+func (q *readQueue) newRead(rowsMax int) *read {
+	bytesMax := rowsMax * (readBytesMax / readRowsMax)
+	rowsThatFit := bytesMax / max(1, q.bodyBytes)
+	return &read{rowsAt: map[position]int{}, rowsMax: min(rowsMax, max(followRows, rowsThatFit)), bytesMax: bytesMax}
+}
+
+// add puts a subscription into the read, unless it has to wait for the next one.
+func (r *read) add(s *Subscription) bool {
+	f, at := Follower{s.conv.name, s.cursor, s.conv.issued, s.conv.reported}, position{s.conv.name, s.cursor}
+	rows := f.expectedRows(min(s.window, r.rowsMax))
+	// Subscriptions at one cursor share their rows.
+	if more := rows - r.rowsAt[at]; more > 0 {
+		if len(r.rowsAt) == batchConversationsMax || r.rows+more > r.rowsMax || s.failedAlone && len(r.subs) > 0 {
+			return false
+		}
+		r.rowsAt[at], r.rows = rows, r.rows+more
+	}
+	r.subs, r.followers, r.limits = append(r.subs, s), append(r.followers, f), append(r.limits, rows)
+	return true
+}
 
 func (g *Gateway) enqueue(s *Subscription) {
 	q := &g.backlog
@@ -58,45 +83,39 @@ func (q *readQueue) putBack(subs []*Subscription) {
 	q.subs = slices.Insert(q.subs, 0, subs...)
 }
 
-// take removes the subscriptions of the next read.
+// take removes subscriptions from the front of the queue until the next read is full.
 func (q *readQueue) take() *read {
-	r := &read{rowsMax: q.rowsMax}
-	rowsThatFit := min(q.rowsMax, max(followRows, r.bytesMax()/max(1, q.bodyBytes)))
-	taken := map[position]int{}
-	for len(q.subs) > 0 {
+	r := q.newRead(q.rowsMax)
+	for ; len(q.subs) > 0; q.subs[0], q.subs = nil, q.subs[1:] {
 		s := q.subs[0]
-		if s.behind() {
-			f := Follower{s.conv.name, s.cursor, s.conv.issued, s.conv.reported}
-			if s.suspect && len(r.subs) == 0 {
-				r.rowsMax = 1
-			}
-			at, rows := position{f.Conversation, f.Cursor}, f.expectedRows(min(s.window, r.rowsMax, rowsThatFit))
-			// Subscriptions at one place share the rows of the one that takes the most.
-			if more := rows - taken[at]; more > 0 {
-				full := len(taken) == batchConversationsMax || r.rows+more > rowsThatFit
-				if len(r.subs) > 0 && (full || s.suspect || r.subs[0].suspect) {
-					break
-				}
-				taken[at] = rows
-				r.rows += more
-			}
-			s.reading, s.again = true, false
-			r.subs, r.followers, r.limits = append(r.subs, s), append(r.followers, f), append(r.limits, rows)
-		} else {
+		switch d := s.device; {
+		case !s.behind(): // It has ended, or its device has yet to take its messages.
 			s.noteWait(nil)
+		case !d.mayRead(): // The device's Next resumes it.
+			d.deferred, s.vacancies = true, nil
+			s.noteWait(nil)
+			notify.Ring(d.ready)
+		default:
+			if s.failedAlone && len(r.subs) == 0 { // It may fail again, so it gets a read of one row to itself.
+				r = q.newRead(1)
+			}
+			if !r.add(s) {
+				return r
+			}
+			s.reading, s.reportedDuringRead, d.asking = true, false, d.asking && !s.gateway.isFull()
 		}
 		s.queued = false
-		q.subs[0], q.subs = nil, q.subs[1:]
 	}
 	return r
 }
 
+// succeeded lets the next read be a quarter larger.
 func (q *readQueue) succeeded(bodyBytes int) {
 	q.rowsMax = min(q.rowsMax+q.rowsMax/4+1, readRowsMax)
 	q.bodyBytes, q.failures = bodyBytes, 0
 }
 
-// failed reports whether the read can be split.
+// failed halves the next read, and reports whether it could. Otherwise the queue rests.
 func (q *readQueue) failed(r *read, now time.Time) (split bool) {
 	if r.rows > 1 {
 		q.rowsMax = r.rows / 2

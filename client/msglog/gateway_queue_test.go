@@ -13,13 +13,15 @@ import (
 
 // manualGateway has no goroutines, and so makes no query.
 func manualGateway() *Gateway {
-	return &Gateway{started: time.Now(), live: readQueue{rowsMax: readRowsMax}, backlog: readQueue{rowsMax: readRowsMax}}
+	return &Gateway{ctx: context.Background(), started: time.Now(), live: readQueue{rowsMax: readRowsMax}, backlog: readQueue{rowsMax: readRowsMax}}
 }
 
 // join adds devices at the cursor 0, each in a conversation of its own.
 func (g *Gateway) join(devices int, issued int64) (subs []*Subscription) {
 	for i := range devices {
 		s := &Subscription{gateway: g, window: followRows, conv: &conv{name: strconv.Itoa(i), issued: issued, reported: time.Now()}}
+		s.device = g.newDevice(false)
+		s.device.subs[s.conv.name] = s
 		g.readSoon(s)
 		subs = append(subs, s)
 	}
@@ -101,7 +103,7 @@ func TestDevicesThatTakeNothingHoldBoundedMemoryAndStopNobody(t *testing.T) {
 	if g.unreadBytes < allUnreadBytesMax || g.unreadBytes > allUnreadBytesMax+readBytesMax {
 		t.Errorf("the gateway holds %d bytes", g.unreadBytes)
 	}
-	subs[1999].take()
+	_, _, _ = subs[1999].device.take()
 	if r := g.backlog.take(); !slices.Equal(r.subs, subs[1999:]) {
 		t.Errorf("after a device has asked, %d are read", len(r.subs))
 	}
@@ -113,17 +115,58 @@ func TestDevicesThatTakeNothingHoldBoundedMemoryAndStopNobody(t *testing.T) {
 	}
 }
 
+func TestDevicesWithManyRoomsKeepTheMemoryLimit(t *testing.T) {
+	const rooms, size = 100, 200_000
+	g := manualGateway()
+	g.backlog.bodyBytes = size / followRows
+	read := func() {
+		for _, s := range g.backlog.take().subs {
+			s.receive(scan{Progress: Progress{Page: Page{Messages: []Message{{Body: make([]byte, size)}}, Cursor: followRows}}})
+			s.reading = false
+		}
+	}
+	// next is Device.Next, with the reads that the Gateway would make meanwhile.
+	next := func(d *Device) *Subscription {
+		s, _, _ := d.take()
+		for len(g.backlog.subs) > 0 {
+			read()
+		}
+		if s == nil {
+			s, _, _ = d.take()
+		}
+		return s
+	}
+	var d *Device
+	for range 50 { // Each device takes one page, and then stalls.
+		d = g.newDevice(false)
+		for _, s := range g.join(rooms, followRows) {
+			s.device, d.subs[s.conv.name] = d, s
+		}
+		if next(d) == nil {
+			t.Fatal("a device that asks gets nothing")
+		}
+	}
+	if g.unreadBytes < allUnreadBytesMax || g.unreadBytes > allUnreadBytesMax+readBytesMax {
+		t.Errorf("the gateway holds %d bytes", g.unreadBytes)
+	}
+	pages := 1
+	for next(d) != nil {
+		pages++
+	}
+	if pages != rooms {
+		t.Errorf("while the gateway is full, a device gets %d of its %d rooms", pages, rooms)
+	}
+}
+
 func TestDeviceGetsNoErrorOfARemovedConversation(t *testing.T) {
 	g := manualGateway()
-	g.ctx = t.Context()
-	device, _ := g.Subscribe(nil)
 	s := g.join(1, 1)[0]
-	s.device, s.conv.subs = device, map[*Subscription]struct{}{s: {}}
+	s.conv.subs = map[*Subscription]struct{}{s: {}}
 	s.fail(ErrCursorAhead)
 	s.Remove()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if name, _, err := device.Next(ctx); !errors.Is(err, context.Canceled) {
+	if name, _, err := s.device.Next(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("%q got %v", name, err)
 	}
 }
@@ -132,7 +175,7 @@ func TestPurgeIsReportedAlthoughAnotherReadFollows(t *testing.T) {
 	s := manualGateway().join(1, 6)[0]
 	s.receive(scan{Progress: Progress{Page: Page{Cursor: 5, Purged: true}}})
 	s.receive(scan{Progress: Progress{Page: Page{Cursor: 6, Messages: []Message{{Seq: 6}}}}})
-	if page, err := s.take(); err != nil || !page.Purged || len(page.Messages) != 1 {
+	if _, page, err := s.device.take(); err != nil || !page.Purged || len(page.Messages) != 1 {
 		t.Errorf("got %+v, %v", page, err)
 	}
 }

@@ -76,10 +76,10 @@ func shortestPause(convs int) time.Duration {
 func (g *Gateway) readSoon(s *Subscription) {
 	switch {
 	case s.reading:
-		s.again = true
+		s.reportedDuringRead = true
 	case !s.behind():
 		s.live = s.live || (!s.conv.reported.IsZero() && s.cursor >= s.conv.issued)
-	case s.queued, s.batch != nil && (s.batch.first || s.suspect):
+	case s.queued, s.batch != nil && (s.batch.first || s.failedAlone):
 		// It keeps its place.
 	case s.batch != nil && s.batch.voiding && s.blocked():
 		// A newer number is of no use to it, and a busy conversation would never get its turn to void.
@@ -195,7 +195,7 @@ func (g *Gateway) startVoidingTurn(now time.Time) {
 	}
 	vacancies := make([][]vacancy, len(subs))
 	for i, s := range subs {
-		s.reading, s.again = true, false
+		s.reading, s.reportedDuringRead = true, false
 		vacancies[i] = s.vacancies
 	}
 	g.voiding = true

@@ -78,7 +78,7 @@ func TestLaterMessagesDoNotMakeOldVacanciesNew(t *testing.T) {
 	log, hung := &Log{cfg: Config{Grace: time.Second}}, time.Now().Add(-time.Hour)
 	// stop makes a subscription wait at number 1 since the fan-out hung, and then read the given rows.
 	stop := func(name string, rows ...row) scan {
-		s := &Subscription{}
+		s := &Subscription{device: &Device{}}
 		s.receive(log.scanOf(Follower{name, 0, 1, hung}, excerptOf(), followRows))
 		found := log.scanOf(Follower{name, 0, 3, time.Now()}, excerptOf(rows...), followRows)
 		s.receive(found)

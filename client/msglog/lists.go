@@ -111,11 +111,11 @@ func (l *Log) queryEach(ctx context.Context, q querier, selection string, spans 
 	return nil
 }
 
-// spansAt returns spans of one number each.
-func spansAt(positions []position) []span {
-	spans := make([]span, len(positions))
-	for i, p := range positions {
-		spans[i] = span{p, p.seq}
+// spansOf returns the span of each item's single number.
+func spansOf[T interface{ span() span }](items []T) []span {
+	spans := make([]span, len(items))
+	for i, item := range items {
+		spans[i] = item.span()
 	}
 	return spans
 }

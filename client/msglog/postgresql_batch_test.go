@@ -153,7 +153,7 @@ func (r sqlRoom) hiddenRows() {
 		ALTER TABLE messages ENABLE ROW LEVEL SECURITY; CREATE POLICY shown ON messages USING (message_id IS DISTINCT FROM 'm2')`)
 	reader := r.connect("search_path=moderated -c role=moderated")
 	reader.refuses("read($1, 1)", "cannot see")
-	reader.refuses("follow_many(ARRAY[$1], '{1}', '{3}', '{5000}')", "cannot see")
+	reader.warns("SELECT msglog_follow_many(ARRAY['"+r.Name()+"'], '{1}', '{3}', '{5000}')", "cannot see")
 
 	log := reader.goLog(nil)
 	_, readErr := log.Read(r.Context(), r.Name(), 1, 10)

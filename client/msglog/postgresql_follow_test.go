@@ -27,6 +27,7 @@ func (r sqlRoom) followMany() {
 
 	// Numbers at the end are voided once the reader has waited, but never for a cursor that is ahead.
 	r.followsMany("'{a}', '{3}', '{9}', '{0}'", "(a,3,ahead.,)")
+	r.followsMany("'{a,a}', '{-1,1}', '{9,2}', '{0,0}'", "(a,-1,ahead.,) (a,2,.,2)")
 	cursor := int64(2)
 	for _, issued := range []int64{3, 35, 68, 10000, 1<<63 - 1} {
 		call := fmt.Sprintf("'{a,a}', '{%d,%[1]d}', '{%d,%[2]d}', '[5:6]={0,0}'", cursor, issued)
@@ -50,7 +51,7 @@ func (r sqlRoom) followMany() {
 	_, err := voider.q.Query("SELECT msglog_follow_many('{a,new}', '{0,0}', '{1,1}', '{0,0}')")
 	r.failsWith(err, "has written")
 	for arguments, want := range map[string]string{
-		"'{a}', '{0,0}', '{1}', '{0}'": "needs a cursor", "NULL, NULL, NULL, NULL": "needs a cursor", "'{a}', '{-1}', '{1}', '{0}'": "a cursor is",
+		"'{a}', '{0,0}', '{1}', '{0}'": "needs a cursor", "NULL, NULL, NULL, NULL": "needs a cursor", "'{a}', '{NULL}', '{1}', '{0}'": "a cursor is",
 		"'{a}', '{0}', '{NULL}', '{0}'": "seqsvr reported", "'{a}', '{0}', '{1}', '{NULL}'": "seqsvr reported", "'{a}', '{0}', '{1}', '{0}', 0": "a page has",
 	} {
 		_, err := r.db.Exec("SELECT msglog_follow_many(" + arguments + ")")

@@ -31,6 +31,7 @@ func TestAppendsPassALastingLock(t *testing.T) {
 			"a table lock takes few numbers":     {time.Second, (*link).tableLock},
 			"a trigger's lock takes no numbers":  {time.Second, (*link).lockedCounter},
 			"concurrent duplicates leave no gap": {time.Hour, (*link).concurrentDuplicates},
+			"a frozen AppendWith ends":           {time.Second, (*link).frozenAppendWith},
 			"a callback panics":                  {time.Second, (*link).panickingCallback},
 		} {
 			t.Run(name, func(t *testing.T) { c.test(newLink(t, d, 4, c.grace)) })
@@ -205,4 +206,20 @@ func (l *link) panickingCallback() {
 		l.has("room", "a")
 	}()
 	_, _ = l.log.AppendWith(l.ctx, "room", "a", nil, func(*sql.Tx, int64) error { panic("broken") })
+}
+
+// The server never gets the commit, and has no idle limit of its own that would end the transaction in time.
+func (l *link) frozenAppendWith() {
+	ctx, cancel := context.WithTimeout(l.ctx, 5*time.Second)
+	defer cancel()
+	finish := l.hang(`commit\b`, func() error {
+		_, err := l.log.AppendWith(ctx, "room", "frozen", nil, func(*sql.Tx, int64) error { return nil })
+		return err
+	})
+	_, err := l.log.Append(l.ctx, "room", "next", nil)
+	must(l, err)
+	l.has("room", "next")
+	if finish() == nil {
+		l.Error("the frozen call has succeeded")
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/pprof"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -35,6 +36,8 @@ type batches struct {
 	scripted *msglog.Log
 	// turns holds the allocations of together.
 	turns gate
+	// members counts the calls that have joined a queue.
+	members atomic.Int64
 	// label marks the test's goroutines, and prefix begins the names of its conversations.
 	label, prefix string
 }
@@ -60,35 +63,38 @@ func (d Database) startBatches(t *testing.T) *batches {
 	return b
 }
 
-// goroutines counts the test's goroutines that have a function on their stack.
-func (b *batches) goroutines(function string) (n int) {
-	var profile strings.Builder
-	must(b, pprof.Lookup("goroutine").WriteTo(&profile, 1))
-	_, stacks, _ := strings.Cut(profile.String(), "\n")
-	for stack := range strings.SplitSeq(stacks, "\n\n") {
-		if strings.Contains(stack, strconv.Quote(b.label)) && strings.Contains(stack, function) {
-			count, err := strconv.Atoi(strings.Fields(stack)[0])
-			must(b, err)
-			n += count
-		}
-	}
-	return n
-}
-
+// awaitIdle waits until none of the test's goroutines is in package msglog.
 func (b *batches) awaitIdle() {
 	b.Helper()
-	testenv.Eventually(b, Timeout, "the log's goroutines have ended", func() bool { return b.goroutines("/msglog.") == 0 })
+	testenv.Eventually(b, Timeout, "the log's goroutines have ended", func() bool {
+		var profile strings.Builder
+		must(b, pprof.Lookup("goroutine").WriteTo(&profile, 1))
+		return !slices.ContainsFunc(strings.Split(profile.String(), "\n\n"), func(stack string) bool {
+			return strings.Contains(stack, strconv.Quote(b.label)) && strings.Contains(stack, "/msglog.")
+		})
+	})
 }
 
-// members counts the calls that wait for shared deliveries.
-func (b *batches) members() int { return b.goroutines("(*call).share+") }
+// member is the context of one call. A call that shares transactions first asks for Done when it waits in the queue.
+type member struct {
+	context.Context
+	joined func()
+}
 
-// awaitMembers waits until at least n calls have joined the queue.
+func (m member) Done() <-chan struct{} {
+	m.joined()
+	return m.Context.Done()
+}
+
+// member returns a context for one call, which counts in members once that call has joined the queue.
+func (b *batches) member(ctx context.Context) context.Context {
+	return member{ctx, sync.OnceFunc(func() { b.members.Add(1) })}
+}
+
+// awaitMembers waits until at least n calls have joined the queue since the test began.
 func (b *batches) awaitMembers(n int) {
 	b.Helper()
-	testenv.Eventually(b, Timeout, fmt.Sprint(n, " calls wait for a delivery"), func() bool {
-		return b.members() >= n && b.goroutines("(*queue).add+") == 0
-	})
+	testenv.Eventually(b, Timeout, fmt.Sprint(n, " calls have joined the queue"), func() bool { return b.members.Load() >= int64(n) })
 }
 
 // hold closes a gate for the next n goroutines, at most until the test ends.
@@ -107,14 +113,15 @@ func (b *batches) awaitHeld(g *gate, n int) {
 // turns get no numbers, and so begin no transaction. The log's grace period must be long.
 func (b *batches) together(log *msglog.Log, n int, start func()) {
 	b.Helper()
-	release := b.hold(&b.turns, 2)
+	release, before := b.hold(&b.turns, 2), int(b.members.Load())
 	var blockers []*call
 	for i := range 2 {
 		blockers = append(blockers, b.startWith(log, "turn", "a", nil))
 		b.awaitHeld(&b.turns, i+1)
+		b.awaitMembers(before + i + 1)
 	}
 	start()
-	b.awaitMembers(2 + n)
+	b.awaitMembers(before + 2 + n)
 	release()
 	for _, c := range blockers {
 		<-c.done
@@ -200,7 +207,7 @@ func (b *batches) start(room any, id string, numbers ...int64) *call {
 
 // startInTurn is like start inside together, and returns once the call is in the queue.
 func (b *batches) startInTurn(room any, id string, numbers ...int64) *call {
-	before := b.members()
+	before := int(b.members.Load())
 	c := b.start(room, id, numbers...)
 	b.awaitMembers(before + 1)
 	return c
@@ -211,7 +218,7 @@ func (b *batches) startWith(log *msglog.Log, room any, id string, body []byte) *
 	c := &call{room: b.room(room), id: id, body: body, cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(c.done)
-		c.receipt, c.err = log.Append(ctx, c.room, id, body)
+		c.receipt, c.err = log.Append(b.member(ctx), c.room, id, body)
 	}()
 	return c
 }

@@ -353,12 +353,12 @@ func (d Database) followMany(t *testing.T) {
 	followers := []msglog.Follower{
 		{Conversation: g.room("a"), Issued: 2, Reported: now}, {Conversation: g.room("a"), Cursor: 1, Issued: 3, Reported: now},
 		{Conversation: g.room("a"), Cursor: 3, Issued: 9, Reported: long}, {Conversation: g.room("b"), Issued: 2, Reported: now},
-		{Conversation: g.room("c"), Issued: 3, Reported: long},
+		{Conversation: g.room("c"), Issued: 3, Reported: long}, {Conversation: g.room("a"), Cursor: -1, Issued: 2, Reported: long},
 	}
 	for _, last := range []string{"[] 0 true <nil>", "[] 3 false <nil>"} {
 		all, err := g.writer.FollowMany(g.ctx, followers)
 		must(t, err)
-		for i, want := range []string{"[1:1 2:2] 2 false <nil>", "[2:2] 2 true <nil>", "[] 3 false " + msglog.ErrCursorAhead.Error(), "[] 0 true <nil>", last} {
+		for i, want := range []string{"[1:1 2:2] 2 false <nil>", "[2:2] 2 true <nil>", "[] 3 false " + msglog.ErrCursorAhead.Error(), "[] 0 true <nil>", last, "[] -1 false " + msglog.ErrCursorAhead.Error()} {
 			if got := fmt.Sprintf("[%s] %d %t %v", labels(all[i].Page), all[i].Cursor, all[i].Waiting, all[i].Err); got != want {
 				t.Errorf("%+v: got %q, want %q", followers[i], got, want)
 			}
@@ -472,6 +472,19 @@ func (d Database) oneDevice(t *testing.T) {
 	want := map[string]int64{g.room("short"): 3, g.room("new"): 1}
 	if got := device.Cursors(); !maps.Equal(got, want) || failed != g.room("ahead") || reached[g.room("long")] != 400 {
 		t.Errorf("the cursors are %v, the device has reached %v, and %q has failed", got, reached, failed)
+	}
+
+	// The rooms that the gateway refuses do not fail the others.
+	tooLong := strings.Repeat("x", 130)
+	mixed, err := g.Subscribe(map[string]int64{tooLong: 0, "negative": -1, g.room("new"): 0})
+	must(t, err)
+	outcomes := map[string]bool{}
+	for range 3 {
+		room, _, err := mixed.Next(g.ctx)
+		outcomes[room] = errors.Is(err, client.ErrInvalidArgument)
+	}
+	if !maps.Equal(outcomes, map[string]bool{tooLong: true, "negative": true, g.room("new"): false}) {
+		t.Errorf("these rooms were refused: %v", outcomes)
 	}
 
 	empty, err := g.Subscribe(nil)

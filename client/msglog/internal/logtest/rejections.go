@@ -39,19 +39,27 @@ func outcomes(receipts []msglog.Receipt) string {
 // strict is a table with constraints. Its column size is below 10, and its column tag is unique.
 type strict struct {
 	*testing.T
-	db  *sql.DB
-	cfg msglog.Config
+	db     *sql.DB
+	cfg    msglog.Config
+	source string
 }
 
 func (d Database) rejectedEntries(t *testing.T) {
 	for name, test := range map[string]func(strict){
-		"each kind of fault":           strict.eachFault,
-		"a conflict is reported last":  strict.conflictBesideRejection,
-		"a key that the space refuses": strict.badKey,
-		"a broken table rejects none":  strict.brokenTable,
-		"a sequence rejects none":      strict.brokenSequence,
-		"one row costs one void":       strict.oneVoid,
-		"consumers keep their order":   strict.consumers,
+		"each kind of fault":             strict.eachFault,
+		"a conflict is reported last":    strict.conflictBesideRejection,
+		"a key that the space refuses":   strict.badKey,
+		"a broken table rejects none":    strict.brokenTable,
+		"a sequence rejects none":        strict.brokenSequence,
+		"any error of a trigger":         strict.anyTriggerError,
+		"a trigger skips a row":          strict.skippedRow,
+		"a transient error rejects none": strict.transientError,
+		"a room refuses its voids":       strict.refusedVoid,
+		"a repair rejects none":          strict.repairedTable,
+		"a message is too large":         strict.tooLarge,
+		"an erased message returns":      strict.erasedMessage,
+		"one row costs one void":         strict.oneVoid,
+		"consumers keep their order":     strict.consumers,
 	} {
 		for _, share := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", sharing ", share), func(t *testing.T) {
@@ -61,7 +69,7 @@ func (d Database) rejectedEntries(t *testing.T) {
 				test(strict{t, db, msglog.Config{
 					Dialect: d.Dialect, Numbers: newNumbers(t), Space: "conv", Table: "messages", Grace: time.Minute,
 					Columns: []string{"size", "tag"}, ShareTransactions: share,
-				}})
+				}, d.Source})
 			})
 		}
 	}

@@ -214,11 +214,13 @@ END $$;
 
 -- Inserts a message, or a void if its ID is null, under each number. A single ID and content apply to all
 -- numbers. Returns false, and changes nothing, if any number or ID is taken, another transaction is
--- using them, or too many lower numbers are still absent.
+-- using them, or too many lower numbers are still absent. Fails if the table refuses or skips a row for another reason.
 CREATE OR REPLACE FUNCTION _msglog_write(rooms text[], numbers bigint[], ids text[], contents bytea[]) RETURNS boolean
 LANGUAGE plpgsql SET lock_timeout = '10ms' AS $$
 DECLARE
   now_ms bigint := _msglog_now();
+  counted bigint;
+  inserted boolean := false;
   refused boolean;
   gap_rooms text[];
   gap_belows bigint[];
@@ -229,7 +231,8 @@ BEGIN
     -- This is the usual call, and its statements cost half as much without arrays.
     INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id, body)
     VALUES (rooms[1], numbers[1], numbers[1], now_ms, ids[1], contents[1]);
-    IF numbers[1] - covered BETWEEN 1 AND 32 AND NOT in_history
+    GET DIAGNOSTICS counted = ROW_COUNT;
+    IF counted = 1 AND numbers[1] - covered BETWEEN 1 AND 32 AND NOT in_history
       FROM _msglog_cover(rooms[1], numbers[1] - 1), _msglog_history(rooms[1], numbers[1], now_ms)
     THEN
       PERFORM _msglog_note_written(rooms);
@@ -241,7 +244,19 @@ BEGIN
     SELECT room, number, number, now_ms, CASE cardinality(ids) WHEN 1 THEN ids[1] ELSE id END,
       CASE cardinality(ids) WHEN 1 THEN contents[1] ELSE content END
     FROM (SELECT * FROM unnest(rooms, numbers, ids, contents) given(room, number, id, content) ORDER BY room COLLATE "C", number) sorted;
+    GET DIAGNOSTICS counted = ROW_COUNT;
   END IF;
+  -- A trigger may have routed the uncounted rows to a partition, or skipped them.
+  IF counted < cardinality(rooms) THEN
+    IF EXISTS (
+      SELECT FROM unnest(rooms, numbers, ids) given(room, number, id) WHERE NOT EXISTS (
+        SELECT FROM (SELECT conversation, seq, message_id FROM messages) m
+        WHERE conversation = room AND seq = number AND message_id IS NOT DISTINCT FROM CASE cardinality(ids) WHEN 1 THEN ids[1] ELSE id END))
+    THEN
+      RAISE integrity_constraint_violation USING MESSAGE = 'msglog: a trigger has skipped the row';
+    END IF;
+  END IF;
+  inserted := true;
 
   -- Purged numbers, and most of a long gap, have no rows that the primary key could protect. This
   -- check must follow the insert, so that it sees a purge that has just deleted the number's row.
@@ -268,8 +283,24 @@ BEGIN
   END IF;
   PERFORM _msglog_note_written(rooms);
   RETURN true;
-EXCEPTION WHEN SQLSTATE 'ML000' OR unique_violation OR lock_not_available OR deadlock_detected THEN
+EXCEPTION WHEN SQLSTATE 'ML000' OR lock_not_available OR deadlock_detected THEN
   RETURN false;
+WHEN OTHERS OR assert_failure THEN
+  -- The error does not tell whose key or rule has failed, so ask the table whether a number or an ID is taken.
+  IF inserted AND SQLSTATE = '23505' OR NOT inserted AND EXISTS (
+    SELECT FROM (
+      SELECT room, number, id, count(id) OVER (PARTITION BY room COLLATE "C", id COLLATE "C") AS copies
+      FROM (SELECT room, number, CASE cardinality(ids) WHEN 1 THEN ids[1] ELSE id END AS id FROM unnest(rooms, numbers, ids) listed(room, number, id)) entries
+    ) given, _msglog_cover(room, number)
+    WHERE covered >= number OR copies > 1 OR (
+      SELECT true FROM (SELECT conversation, message_id FROM messages) m
+      WHERE conversation = room AND message_id BETWEEN id AND id ORDER BY message_id LIMIT 1))
+  THEN
+    RETURN false;
+  ELSIF cardinality(array_remove(ids, NULL)) = 0 THEN
+    RAISE USING ERRCODE = SQLSTATE, MESSAGE = 'msglog: the table refuses a void row: ' || SQLERRM, HINT = 'Constraints and triggers must accept voids.';
+  END IF;
+  RAISE;
 END $$;
 
 -- Raises an error if a reader must not keep the voids that it has just tried to insert under some numbers.
@@ -283,8 +314,8 @@ BEGIN
     _msglog_cover(room, low + i)
   WHERE covered < low + i LIMIT 1;
   IF FOUND THEN
-    RAISE insufficient_privilege USING MESSAGE = format('msglog: number %s of %L has a row that this connection cannot see', hidden.number, hidden.room),
-      HINT = 'Let row-level security show all rows of a conversation or none.';
+    RAISE insufficient_privilege USING MESSAGE = format('msglog: number %s of %L has a row that this connection cannot see, or its void was skipped', hidden.number, hidden.room),
+      HINT = 'Let row-level security show all rows of a conversation or none, and let no trigger skip a void.';
   END IF;
   -- A logical replica accepts writes, but its voids stop no writer. A table that is published too may be one of two primaries.
   BEGIN
@@ -303,10 +334,13 @@ END $$;
 -- Voids those of the numbers that have no row. Returns false if another transaction is using one.
 CREATE OR REPLACE FUNCTION _msglog_fill(room text, numbers bigint[]) RETURNS boolean
 LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
+DECLARE
+  inserted boolean := false;
 BEGIN
   INSERT INTO messages (conversation, seq, last_seq, created_ms)
   SELECT room, number, number, _msglog_now() FROM unnest(numbers) number
   ON CONFLICT DO NOTHING;
+  inserted := true;
   IF FOUND THEN
     PERFORM _msglog_note_written(ARRAY[room]);
   END IF;
@@ -314,6 +348,11 @@ BEGIN
   RETURN true;
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
   RETURN false;
+WHEN OTHERS OR assert_failure THEN
+  IF inserted THEN
+    RAISE;
+  END IF;
+  RAISE USING ERRCODE = SQLSTATE, MESSAGE = 'msglog: the table refuses a void row: ' || SQLERRM, HINT = 'Constraints and triggers must accept voids.';
 END $$;
 
 -- Replaces the rows up to a number with the purge marker.
@@ -364,7 +403,8 @@ BEGIN
 END $$;
 
 -- Voids vacancies, which are runs of absent numbers, in one step: all of them or none. A vacancy of more than 32
--- numbers ends with one that seqsvr reported, which is voided as its writer would.
+-- numbers ends with one that seqsvr reported, which is voided as its writer would. One conversation's error must not
+-- fail the call for the others, so it becomes a warning.
 CREATE OR REPLACE FUNCTION _msglog_fill_holes(rooms text[], firsts bigint[], lasts bigint[]) RETURNS boolean
 LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
 DECLARE
@@ -382,8 +422,22 @@ BEGIN
   IF gap_rooms IS NOT NULL AND NOT _msglog_write(gap_rooms, gap_ends, '{NULL}', '{NULL}') THEN
     RAISE SQLSTATE 'ML000';
   END IF;
-  RETURN true;
+  -- A deferred constraint would otherwise fail the commit. The trial is undone, because the setting would outlast this call.
+  BEGIN
+    SET CONSTRAINTS ALL IMMEDIATE;
+    RAISE SQLSTATE 'ML000';
+  EXCEPTION WHEN SQLSTATE 'ML000' THEN
+    RETURN true;
+  END;
 EXCEPTION WHEN SQLSTATE 'ML000' OR lock_not_available OR deadlock_detected THEN
+  RETURN false;
+WHEN read_only_sql_transaction THEN
+  RAISE;
+WHEN OTHERS OR assert_failure THEN
+  IF cardinality(rooms) = 1 THEN
+    RAISE WARNING 'msglog: the table refuses a void row as number % of %: %', firsts[1], quote_literal(rooms[1]), SQLERRM
+      USING ERRCODE = SQLSTATE, HINT = 'Constraints and triggers must accept voids.';
+  END IF;
   RETURN false;
 END $$;
 
@@ -615,7 +669,7 @@ BEGIN
     CROSS JOIN _msglog_cover(given.name, given.number)
     CROSS JOIN _msglog_history(given.name, given.number, (SELECT _msglog_now()))
     LEFT JOIN LATERAL (
-      SELECT seq, wanted <> '' AND body IS DISTINCT FROM wanted AS differs
+      SELECT seq, wanted <> '' AND body <> wanted AS differs -- An erased body is null, and never differs.
       FROM (SELECT conversation, seq, message_id, body FROM messages) m, (SELECT CASE WHEN single THEN contents[1] ELSE given.content END) own(wanted)
       WHERE conversation = given.name AND message_id BETWEEN given.id AND given.id ORDER BY message_id LIMIT 1
     ) earlier ON true
@@ -639,8 +693,12 @@ BEGIN
   FROM judged;
 
   -- If this fails, readers void the numbers after the grace period.
-  PERFORM _msglog_write(array_agg(name), array_agg(number), '{NULL}', '{NULL}')
-  FROM unnest(rooms, numbers, unused) given(name, number, free) WHERE free HAVING count(*) > 0;
+  BEGIN
+    PERFORM _msglog_write(array_agg(name), array_agg(number), '{NULL}', '{NULL}')
+    FROM unnest(rooms, numbers, unused) given(name, number, free) WHERE free HAVING count(*) > 0;
+  EXCEPTION WHEN OTHERS OR assert_failure THEN
+    RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM;
+  END;
 
   -- No query can tell which conversation is locked, so store the rest in eighths. Each repeated call
   -- narrows the waiting part down.
@@ -797,7 +855,7 @@ END $$;
 
 -- Like msglog_follow, for many readers in one query. Returns a page for each, in the order of the arrays.
 -- A page passes at most "most" rows, including voids, so it can be empty without waiting. It is "ahead"
--- if its cursor is beyond the end of the conversation, which does not fail the others.
+-- if its cursor is negative or beyond the end of the conversation, which does not fail the others.
 --
 -- A call reads at most 5,000 conversations, and begins no page after 10,000 rows or 8 MiB. The other
 -- conversations get empty pages, which the caller repeats like any that end below the reported number.
@@ -823,7 +881,7 @@ BEGIN
   PERFORM _msglog_check(rooms);
   PERFORM _msglog_require(cardinality(rooms) = ALL (ARRAY[cardinality(afters), cardinality(issued), cardinality(waited_ms)]),
     'each conversation needs a cursor, the number that seqsvr reported, and the milliseconds since then');
-  PERFORM _msglog_require(0 <= ALL (afters), 'a cursor is 0, or the next_cursor of a page');
+  PERFORM _msglog_require(num_nulls(VARIADIC afters) = 0, 'a cursor is 0, or the next_cursor of a page');
   PERFORM _msglog_require(0 <= ALL (issued) AND '-Infinity' < ALL (waited_ms), 'pass the number that seqsvr reported, and the milliseconds since then');
   PERFORM _msglog_require(most BETWEEN 1 AND 1000, 'a page has 1 to 1000 messages');
   -- See _msglog_page.
@@ -848,7 +906,7 @@ BEGIN
   FOR place, may_void, room, next_cursor, waiting, purged, ahead, seq, message_id, body, created_ms IN
     SELECT given.i, scan.stop IS NOT NULL OR given.waited >= grace, given.name, page.reached,
       page.reached < given.reported AND NOT page.beyond AND (scan.stop IS NOT NULL OR scan.found < most),
-      cover.floor > given.after, page.beyond, m.seq, m.message_id::text COLLATE "default", m.body, m.created_ms
+      cover.floor > given.after AND NOT page.beyond, page.beyond, m.seq, m.message_id::text COLLATE "default", m.body, m.created_ms
     FROM unnest(rooms, afters, issued, waited_ms) WITH ORDINALITY given(name, after, reported, waited, i)
     CROSS JOIN LATERAL (SELECT greatest(given.after, covered) AS start, covered, floor FROM _msglog_cover(given.name, given.after) OFFSET 0) cover
     CROSS JOIN LATERAL (
@@ -862,7 +920,8 @@ BEGIN
       ) following
     ) scan
     CROSS JOIN LATERAL (
-      SELECT coalesce(scan.stop, scan.last, cover.start) AS reached, scan.found = 0 AND cover.covered < given.after AS beyond
+      SELECT CASE WHEN given.after < 0 THEN given.after ELSE coalesce(scan.stop, scan.last, cover.start) END AS reached,
+        given.after < 0 OR scan.found = 0 AND cover.covered < given.after AS beyond
     ) page
     LEFT JOIN LATERAL (
       SELECT * FROM (SELECT conversation, seq, created_ms, message_id, body FROM messages) stored

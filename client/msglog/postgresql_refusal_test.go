@@ -1,0 +1,73 @@
+package msglog_test
+
+import (
+	"database/sql/driver"
+	"strings"
+
+	"github.com/lib/pq"
+)
+
+// warns runs a statement that must succeed with a warning.
+func (r sqlRoom) warns(statement, want string) {
+	r.Helper()
+	conn, err := r.db.Conn(r.Context())
+	must(r, err)
+	defer conn.Close()
+	var warnings []string
+	must(r, conn.Raw(func(raw any) error {
+		pq.SetNoticeHandler(raw.(driver.Conn), func(e *pq.Error) { warnings = append(warnings, e.Message) })
+		return nil
+	}))
+	_, err = conn.ExecContext(r.Context(), statement)
+	if err != nil || !strings.Contains(strings.Join(warnings, "\n"), want) {
+		r.Errorf("%s: got %q, %v; want a warning with %q", statement, warnings, err, want)
+	}
+}
+
+func (r sqlRoom) fails(statement, want string) {
+	r.Helper()
+	_, err := r.db.Exec(statement)
+	r.failsWith(err, want)
+}
+
+func (r sqlRoom) refusedRows() {
+	r = r.inSchema("refusing")
+	r.exec(`SELECT msglog_append('a', 1, 'old', 'text');
+		CREATE UNIQUE INDEX no_repeats ON messages (conversation, body);
+		CREATE TABLE child () INHERITS (messages);
+		CREATE FUNCTION censor() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+			IF NEW.conversation = 'routed' THEN INSERT INTO child VALUES (NEW.*); RETURN NULL; END IF;
+			RETURN CASE WHEN NEW.message_id IN ('bad', 'old') THEN NULL ELSE NEW END;
+		END $$;
+		CREATE TRIGGER censor BEFORE INSERT ON messages FOR EACH ROW EXECUTE FUNCTION censor()`)
+	for _, call := range []string{"append('a', 2, 'bad', '')", "append_many('{a,b}', '{2,1}', 'bad', '')", "append_batch('{a,a}', '{2,3}', '{good,bad}', '{x,y}')"} {
+		r.fails("SELECT msglog_"+call, "skipped the row")
+	}
+	r.fails("SELECT msglog_append('a', 2, 'new', 'text')", "no_repeats")
+	r.yields("(SELECT msglog_void('a', 2))", "(voided)")
+	r.yields("msglog_append('a', 2, 'bad', '')", "(taken,)")
+	r.yields("msglog_append('a', 3, 'old', 'text')", "(duplicate,1)")
+	r.yields("msglog_append_many('{routed,c}', '{1,1}', 'm', '')", "(routed,stored,1) (c,stored,1)")
+
+	r.exec("UPDATE messages SET body = NULL WHERE message_id = 'old'")
+	r.yields("msglog_append('a', 4, 'old', 'text')", "(duplicate,1)")
+}
+
+// The room "gone" has lost its parent row, and the writer of number 1 has died in each room.
+func (r sqlRoom) refusedVoids() {
+	for _, timing := range []string{"IMMEDIATE", "DEFERRED"} {
+		r := r.inSchema("orphans")
+		r.exec(`SELECT msglog_append(room, 2, 'm', '') FROM unnest('{gone,live}'::text[]) room;
+			CREATE TABLE rooms (name text COLLATE "C" PRIMARY KEY); INSERT INTO rooms VALUES ('live'), ('other');
+			ALTER TABLE messages ADD FOREIGN KEY (conversation) REFERENCES rooms DEFERRABLE INITIALLY ` + timing + ` NOT VALID`)
+		const both = "'{gone,live}', '{0,0}', '{2,2}', '{0,0}'"
+		r.warns("SELECT msglog_follow_many("+both+")", "refuses a void row as number 1 of 'gone'")
+		r.followsMany(both, "(gone,0,waiting.,) (live,2,.,2)")
+		if timing == "IMMEDIATE" {
+			r.yields("msglog_append_many('{gone,other}', '{3,1}', 'm', '')", "(gone,duplicate,2) (other,stored,1)")
+			for _, call := range []string{"read('gone', 0)", "void('gone', 1)", "follow('gone', 2, 3, 0)"} {
+				r.fails("SELECT msglog_"+call, "refuses a void")
+			}
+		}
+	}
+}
