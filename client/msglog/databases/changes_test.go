@@ -105,6 +105,9 @@ func TestChangesAreNotUnreadAndErasureReachesDevices(t *testing.T) {
 		for range 2 {
 			must(t, server.Erase(ctx, changedRoom, "ann"))
 		}
+		if seq, err := server.Send(ctx, changedRoom, "0", "ann", "ann says"); seq != 1 || err != nil {
+			t.Errorf("the redelivery of an erased message got %d, %v", seq, err)
+		}
 		must(t, device.catchUp(ctx, server))
 		var traces int
 		must(t, d.Open(t).QueryRow("SELECT COUNT(*) FROM messages WHERE (sender IS NOT NULL OR body IS NOT NULL) AND seq <> 3").Scan(&traces))
@@ -219,6 +222,9 @@ func TestDeviceLearnsOfNewRoomsAndOwnMessagesAreNotUnread(t *testing.T) {
 			must(t, err)
 		}
 		send("private", "bo", "secret")
+		if err := server.Join(ctx, "ann", "spy", changes.Feed("bo")); !errors.Is(err, client.ErrInvalidArgument) {
+			t.Errorf("joining another user's feed: got %v", err)
+		}
 		gateway, err := server.NewGateway(ctx, numbers, nil)
 		must(t, err)
 		pushed, ended := make(chan string, 10), make(chan error)

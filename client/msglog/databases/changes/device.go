@@ -8,6 +8,44 @@ import (
 	"github.com/seqsvr/seqsvr/client/msglog"
 )
 
+// Account is what a device knows of all its user's rooms. Store its cursors and its rooms in one transaction.
+type Account struct {
+	User string
+	// Cursors has the argument of Push, and Rooms the contents of each room that the user has joined.
+	Cursors map[string]int64
+	Rooms   map[string]Device
+}
+
+// NewAccount returns the Account of a new device.
+func NewAccount(user string) *Account { return &Account{user, map[string]int64{}, map[string]Device{}} }
+
+// Receive takes a page from Push. One with the cursor 0 means that the server has lost rows, and sends the room again.
+func (a *Account) Receive(room string, page msglog.Page) {
+	switch isFeed := room == Feed(a.User); {
+	case page.Cursor == 0 && isFeed:
+		clear(a.Cursors)
+		clear(a.Rooms)
+	case page.Cursor == 0:
+		a.Rooms[room] = Device{}
+	case isFeed:
+		for _, m := range page.Messages {
+			switch named := string(m.Body); m.Columns["kind"] {
+			case joined:
+				a.Cursors[named], a.Rooms[named] = 0, Device{}
+			case left:
+				delete(a.Cursors, named)
+				delete(a.Rooms, named)
+			}
+		}
+	default:
+		if a.Rooms[room] == nil {
+			a.Rooms[room] = Device{}
+		}
+		a.Rooms[room].Apply(page.Messages...)
+	}
+	a.Cursors[room] = page.Cursor
+}
+
 // Device is what a device knows of a room. Give it the rows from its cursor, the pages of history and their reactions,
 // in any order. It keeps the changes of a message that it lacks, because that message's page may be loading.
 type Device map[int64]*item

@@ -2,7 +2,12 @@ package changes
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
 
+	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
 )
 
@@ -24,71 +29,123 @@ func (s *Server) Join(ctx context.Context, user, id, room string) error {
 	return s.tell(ctx, user, id, joined, room)
 }
 
-// Leave tells a user's devices to stop following a room.
+// Leave tells a user's devices to forget a room. They get nothing that is sent to it after Leave has returned.
 func (s *Server) Leave(ctx context.Context, user, id, room string) error {
 	return s.tell(ctx, user, id, left, room)
 }
 
 func (s *Server) tell(ctx context.Context, user, id, kind, room string) error {
+	if room == "" || strings.HasPrefix(room, Feed("")) {
+		return fmt.Errorf("%w: %q cannot be the name of a room", client.ErrInvalidArgument, room)
+	}
 	_, err := s.store(ctx, msglog.Entry{Conversation: Feed(user), ID: id, Body: []byte(room), Columns: map[string]string{"sender": user, "kind": kind}})
 	return err
 }
 
-// Push sends a connected device the news of its user's feed and rooms, until ctx ends or an error occurs.
-//
-// The cursors are the device's. When it stores the cursor of a feed's page, it must also store the cursor 0 for each room
-// that it has joined in that page.
+// Push sends a connected device the news of its user's feed and rooms, until ctx ends, or the database or send fails.
+// The cursors are those of the device's Account, which receives the pages.
 func (s *Server) Push(ctx context.Context, gateway *msglog.Gateway, user string, cursors map[string]int64, send func(string, msglog.Page) error) error {
 	device, err := gateway.Subscribe(map[string]int64{Feed(user): cursors[Feed(user)]})
 	if err != nil {
 		return err
 	}
 	defer device.Close()
+	c := connection{s, user, device, send}
 	for room, cursor := range cursors {
-		if room != Feed(user) {
-			if err := s.follow(ctx, device, user, room, cursor); err != nil {
-				return err
-			}
+		if err := c.follow(ctx, room, cursor); err != nil {
+			return err
 		}
 	}
 	for {
 		room, page, err := device.Next(ctx)
+		switch {
+		case errors.Is(err, msglog.ErrCursorAhead): // The database was restored.
+			err = c.reload(ctx, room)
+		case err == nil && room == Feed(user):
+			err = c.pushFeed(ctx, page)
+		case err == nil:
+			err = c.pushRoom(ctx, room, page)
+		case room != "" && room != Feed(user): // The other rooms go on.
+			slog.WarnContext(ctx, "a device cannot follow a room", "error", err)
+			err = nil
+		}
 		if err != nil {
-			return err
-		}
-		if room == Feed(user) {
-			for _, m := range page.Messages {
-				// The room is added from its start. To leave its history out, pass the cursor of Tail.
-				if err := s.follow(ctx, device, user, string(m.Body), 0); err != nil {
-					return err
-				}
-			}
-		}
-		if err := send(room, page); err != nil {
 			return err
 		}
 	}
 }
 
-// follow adds or removes a room, according to the feed's latest row for it. A device that catches up must not get the
-// messages of a room that its user has left since.
-func (s *Server) follow(ctx context.Context, device *msglog.Device, user, room string, cursor int64) error {
-	const query = "SELECT COALESCE((SELECT kind FROM messages WHERE conversation = ? AND body = ? ORDER BY seq DESC LIMIT 1), '')"
-	var kind string
-	if err := s.db.QueryRowContext(ctx, s.sql(query), Feed(user), []byte(room)).Scan(&kind); err != nil {
+// connection is the state of one call of Push.
+type connection struct {
+	*Server
+	user   string
+	device *msglog.Device
+	send   func(string, msglog.Page) error
+}
+
+// pushFeed does to the subscriptions what Account.Receive does to the cursors, so that both agree afterwards.
+func (c connection) pushFeed(ctx context.Context, page msglog.Page) error {
+	for _, m := range page.Messages {
+		room, kind := string(m.Body), m.Columns["kind"]
+		if kind == joined || kind == left {
+			c.device.Remove(room)
+		}
+		if kind == joined {
+			if err := c.follow(ctx, room, 0); err != nil {
+				return err
+			}
+		}
+	}
+	return c.send(Feed(c.user), page)
+}
+
+// pushRoom checks the membership after the page was read, which costs a query for each page. The feed and the room have no
+// common order, so the feed's row may arrive after the messages that its user must not get.
+func (c connection) pushRoom(ctx context.Context, room string, page msglog.Page) error {
+	if member, err := c.isMember(ctx, room); err != nil || !member {
+		c.device.Remove(room)
 		return err
 	}
-	if kind == joined {
-		return device.Add(room, cursor)
+	return c.send(room, page)
+}
+
+// reload tells the device to discard a room, or all rooms with the feed, and follows it from its start.
+func (c connection) reload(ctx context.Context, room string) error {
+	if err := c.send(room, msglog.Page{}); err != nil {
+		return err
 	}
-	device.Remove(room)
+	if room != Feed(c.user) {
+		return c.follow(ctx, room, 0)
+	}
+	for other := range c.device.Cursors() {
+		c.device.Remove(other)
+	}
+	return c.device.Add(room, 0)
+}
+
+// follow adds a room if the user is its member. A room that the gateway refuses does not end the connection.
+func (c connection) follow(ctx context.Context, room string, cursor int64) error {
+	if member, err := c.isMember(ctx, room); err != nil || !member {
+		return err
+	}
+	if err := c.device.Add(room, cursor); err != nil {
+		slog.WarnContext(ctx, "a device cannot follow a room", "error", err)
+	}
 	return nil
+}
+
+// isMember looks at the feed's latest row for a room.
+func (c connection) isMember(ctx context.Context, room string) (bool, error) {
+	const query = "SELECT COALESCE((SELECT kind FROM $T WHERE conversation = ? AND body = ? AND kind IN ('" + joined + "', '" + left + "') ORDER BY seq DESC LIMIT 1), '')"
+	var kind string
+	err := c.db.QueryRowContext(ctx, c.sql(query), Feed(c.user), []byte(room)).Scan(&kind)
+	return kind == joined, err
 }
 
 // Badge counts the messages of others after a user's read position, up to 100. Log.UnreadUpTo would count the user's
 // own too, because Config.Visible is the same for all users.
 func (s *Server) Badge(ctx context.Context, room, user string, position int64) (n int, err error) {
-	const query = "SELECT COUNT(*) FROM (SELECT seq FROM messages WHERE conversation = ? AND seq > ? AND " + visible +
+	const query = "SELECT COUNT(*) FROM (SELECT seq FROM $T WHERE conversation = ? AND seq > ? AND " + visible +
 		" AND sender <> ? ORDER BY seq LIMIT 100) unread"
 	err = s.db.QueryRowContext(ctx, s.sql(query), room, position, user).Scan(&n)
 	return n, err

@@ -6,10 +6,11 @@
 package changes
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"database/sql"
 	"errors"
-	"fmt"
 	"strconv"
 	"strings"
 
@@ -34,6 +35,7 @@ type Server struct {
 	*msglog.Log
 	db      *sql.DB
 	dialect msglog.Dialect
+	table   string
 }
 
 // NewServer returns a Server for the table that Migrate creates.
@@ -42,25 +44,25 @@ func NewServer(db *sql.DB, cfg msglog.Config) (*Server, error) {
 	cfg.Columns = []string{"sender", "kind", "target", "version"}
 	cfg.Visible = visible
 	log, err := msglog.New(db, cfg)
-	return &Server{log, db, cfg.Dialect}, err
+	return &Server{log, db, cfg.Dialect, cmp.Or(cfg.Table, "messages")}, err
 }
 
 // Migrate creates the table. The indexes keep a room's many reactions out of the way of its messages.
 func (s *Server) Migrate(ctx context.Context) error {
-	statements := []string{s.Schema()}
+	statements, prefix := []string{s.Schema()}, strings.ReplaceAll(s.table, ".", "_")+"_"
 	sender := "sender TEXT"
 	if s.dialect == msglog.MySQL { // Its text columns take jose and José for the same user.
 		sender = "sender VARBINARY(255)"
 	}
 	for _, column := range []string{sender, "kind VARCHAR(16)", "target BIGINT", "version BIGINT"} {
-		statements = append(statements, "ALTER TABLE messages ADD "+column)
+		statements = append(statements, "ALTER TABLE $T ADD "+column)
 	}
-	statements = append(statements, "CREATE INDEX by_target ON messages (conversation, target, seq)")
+	statements = append(statements, "CREATE INDEX "+prefix+"by_target ON $T (conversation, target, seq)")
 	if s.dialect != msglog.MySQL {
-		statements = append(statements, "CREATE INDEX shown ON messages (conversation, seq) WHERE target IS NULL")
+		statements = append(statements, "CREATE INDEX "+prefix+"shown ON $T (conversation, seq) WHERE target IS NULL")
 	}
 	for _, statement := range statements {
-		if _, err := s.db.ExecContext(ctx, statement); err != nil {
+		if _, err := s.db.ExecContext(ctx, s.sql(statement)); err != nil {
 			return err
 		}
 	}
@@ -90,9 +92,9 @@ func (s *Server) store(ctx context.Context, e msglog.Entry) (int64, error) {
 }
 
 // checkRetry returns ErrConflict unless a duplicate repeats the stored row. The log cannot tell, because it compares only
-// bodies: a deletion has none, and a change may have replaced the stored one.
+// bodies: a deletion has none, and an edit may have replaced the stored one. An erased row has no sender left to compare.
 func (s *Server) checkRetry(ctx context.Context, room string, r msglog.Receipt, columns map[string]string) error {
-	query := "SELECT 1 FROM messages WHERE conversation = ? AND seq = ? AND sender = ? AND COALESCE(kind, '') = ? AND COALESCE(target, 0) = ?"
+	query := "SELECT 1 FROM $T WHERE conversation = ? AND seq = ? AND (sender = ? OR sender IS NULL) AND COALESCE(kind, '') = ? AND COALESCE(target, 0) = ?"
 	if r.Conflict {
 		query += " AND (body IS NULL OR version IS NOT NULL)"
 	}
@@ -107,15 +109,15 @@ func (s *Server) checkRetry(ctx context.Context, room string, r msglog.Receipt, 
 // Edit replaces the text of a message, and keeps no earlier text. Of concurrent edits, the one with the highest number wins.
 func (s *Server) Edit(ctx context.Context, room, id, sender string, target int64, text string) error {
 	return s.change(ctx, room, id, edit, sender, target, []byte(text), func(tx *sql.Tx, seq int64) error {
-		const replace = "UPDATE messages SET body = ?, version = ? WHERE conversation = ? AND seq = ? AND COALESCE(version, 0) < ?"
+		const replace = "UPDATE $T SET body = ?, version = ? WHERE conversation = ? AND seq = ? AND COALESCE(version, 0) < ?"
 		if _, err := tx.ExecContext(ctx, s.sql(replace), []byte(text), seq, room, target, seq); err != nil {
 			return err
 		}
 		var version int64
-		if err := tx.QueryRowContext(ctx, s.sql("SELECT version FROM messages WHERE conversation = ? AND seq = ?"), room, target).Scan(&version); err != nil {
+		if err := tx.QueryRowContext(ctx, s.sql("SELECT version FROM $T WHERE conversation = ? AND seq = ?"), room, target).Scan(&version); err != nil {
 			return err
 		}
-		const forget = "UPDATE messages SET body = NULL WHERE conversation = ? AND target = ? AND kind = '" + edit + "' AND seq < ? AND body IS NOT NULL"
+		const forget = "UPDATE $T SET body = NULL WHERE conversation = ? AND target = ? AND kind = '" + edit + "' AND seq < ? AND body IS NOT NULL"
 		_, err := tx.ExecContext(ctx, s.sql(forget), room, target, version)
 		return err
 	})
@@ -124,7 +126,7 @@ func (s *Server) Edit(ctx context.Context, room, id, sender string, target int64
 // Delete clears the text of a message and of its edits, or of a reaction.
 func (s *Server) Delete(ctx context.Context, room, id, sender string, target int64) error {
 	return s.change(ctx, room, id, deletion, sender, target, nil, func(tx *sql.Tx, _ int64) error {
-		const update = "UPDATE messages SET body = NULL WHERE conversation = ? AND (seq = ? OR target = ? AND kind = '" + edit + "')"
+		const update = "UPDATE $T SET body = NULL WHERE conversation = ? AND (seq = ? OR target = ? AND kind = '" + edit + "')"
 		_, err := tx.ExecContext(ctx, s.sql(update), room, target, target)
 		return err
 	})
@@ -146,7 +148,7 @@ func (s *Server) change(ctx context.Context, room, id, kind, sender string, targ
 
 // beginChange locks the target, so that its changes take turns, and fills in the change's own row.
 func (s *Server) beginChange(ctx context.Context, tx *sql.Tx, room string, seq int64, kind, sender string, target int64) error {
-	query := "SELECT 1 FROM messages WHERE conversation = ? AND seq = ? AND sender = ? AND body IS NOT NULL"
+	query := "SELECT 1 FROM $T WHERE conversation = ? AND seq = ? AND sender = ? AND body IS NOT NULL"
 	// A device that loads history would miss an edit of a reaction, and any change of an edit.
 	if kind == edit {
 		query += " AND kind IS NULL"
@@ -162,7 +164,7 @@ func (s *Server) beginChange(ctx context.Context, tx *sql.Tx, room string, seq i
 	} else if err != nil {
 		return err
 	}
-	_, err = tx.ExecContext(ctx, s.sql("UPDATE messages SET sender = ?, kind = ?, target = ? WHERE conversation = ? AND seq = ?"), sender, kind, target, room, seq)
+	_, err = tx.ExecContext(ctx, s.sql("UPDATE $T SET sender = ?, kind = ?, target = ? WHERE conversation = ? AND seq = ?"), sender, kind, target, room, seq)
 	return err
 }
 
@@ -171,7 +173,7 @@ func (s *Server) Reactions(ctx context.Context, room string, page msglog.Page) (
 	if len(page.Messages) == 0 {
 		return nil, nil
 	}
-	const query = "SELECT seq, body, target, COALESCE(sender, '') FROM messages WHERE conversation = ? AND target BETWEEN ? AND ? AND kind = '" + reaction + "' AND body IS NOT NULL"
+	const query = "SELECT seq, body, target, COALESCE(sender, '') FROM $T WHERE conversation = ? AND target BETWEEN ? AND ? AND kind = '" + reaction + "' AND body IS NOT NULL"
 	rows, err := s.db.QueryContext(ctx, s.sql(query), room, page.Messages[0].Seq, page.Messages[len(page.Messages)-1].Seq)
 	if err != nil {
 		return nil, err
@@ -193,16 +195,17 @@ func (s *Server) Reactions(ctx context.Context, room string, page msglog.Page) (
 // Erase removes what a user has written in a room, and then the user's name. Each removal is a deletion, so that
 // devices remove their copies too. Stop the user's writes first. After an error, call it again.
 func (s *Server) Erase(ctx context.Context, room, user string) error {
-	const next = "SELECT seq FROM messages WHERE conversation = ? AND seq > ? AND sender = ? AND body IS NOT NULL ORDER BY seq LIMIT 1"
+	const next = "SELECT seq FROM $T WHERE conversation = ? AND seq > ? AND sender = ? AND body IS NOT NULL ORDER BY seq LIMIT 1"
 	for seq := int64(0); ; {
 		err := s.db.QueryRowContext(ctx, s.sql(next), room, seq, user).Scan(&seq)
 		if errors.Is(err, sql.ErrNoRows) {
 			// Only the edits of purged messages still have bodies.
-			_, err = s.db.ExecContext(ctx, s.sql("UPDATE messages SET sender = NULL, body = NULL WHERE conversation = ? AND sender = ?"), room, user)
+			_, err = s.db.ExecContext(ctx, s.sql("UPDATE $T SET sender = NULL, body = NULL WHERE conversation = ? AND sender = ?"), room, user)
 			return err
 		}
 		if err == nil {
-			err = s.Delete(ctx, room, fmt.Sprint("erasure-", seq), user, seq)
+			// Devices choose message IDs, so a member could take a predictable one first. A repeat finds no body, and needs no ID.
+			err = s.Delete(ctx, room, rand.Text(), user, seq)
 		}
 		if err != nil && !errors.Is(err, ErrGone) {
 			return err
@@ -210,8 +213,9 @@ func (s *Server) Erase(ctx context.Context, room, user string) error {
 	}
 }
 
-// sql numbers the placeholders for PostgreSQL.
+// sql replaces $T with the table's name, and numbers the placeholders for PostgreSQL.
 func (s *Server) sql(query string) string {
+	query = strings.ReplaceAll(query, "$T", s.table)
 	for n := 1; s.dialect == msglog.PostgreSQL && strings.Contains(query, "?"); n++ {
 		query = strings.Replace(query, "?", "$"+strconv.Itoa(n), 1)
 	}
