@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -63,54 +65,94 @@ func (n *Node) ownData() (d offsite.Data) {
 }
 
 // checkRoomForBackup returns an error if that many more bytes of a backup would come out of the store's
-// disk reserve. It compares free space instead of devices, because subvolumes and datasets share theirs: a
-// backup directory that has more room than the store is on another disk.
+// disk reserve. Old backups are then deleted.
 func (n *Node) checkRoomForBackup(bytes uint64) error {
 	free, reserve := n.moves.Disk()
-	if free == 0 || free >= reserve+bytes {
-		return nil
-	}
-	if there, err := format.Free(n.cfg.BackupDir); err == nil && there >= reserve+bytes {
+	if free == 0 || free >= reserve+bytes || !n.cfg.backupsShareDisk(n.st.Free) {
 		return nil
 	}
 	return fmt.Errorf("the backup was skipped, because the store's disk has %d MB free and keeps %d MB in reserve: "+
 		"free some space, or set backup_dir to another disk", free>>20, reserve>>20)
 }
 
-// sameFreeSpace is how much the store may write between two readings of the free space of one disk.
+// sameFreeSpace is how much a disk's free space may rise and fall again between two readings.
 const sameFreeSpace = 1 << 20
 
-// newKeeper returns the keeper of a store's backups. As in checkRoomForBackup, equal free space shows that they
-// share a disk with the store.
-func (c *Config) newKeeper(storeFree func() (uint64, error), checkRoom func(uint64) error, from backup.Replica) *backup.Keeper {
+// backupsShareDisk reports whether the backups take their space from the store's disk. It compares free space
+// instead of devices, because subvolumes and datasets share theirs. The store keeps writing, so its free space is
+// read before and after that of the backups.
+func (c *Config) backupsShareDisk(storeFree func() (uint64, error)) bool {
+	before, beforeErr := storeFree()
+	there, thereErr := format.Free(c.BackupDir)
+	after, afterErr := storeFree()
+	return errors.Join(beforeErr, thereErr, afterErr) == nil &&
+		min(before, after) <= there+sameFreeSpace && there <= max(before, after)+sameFreeSpace
+}
+
+func (c *Config) newKeeper(checkRoom func(uint64) error, from backup.Replica) *backup.Keeper {
 	return backup.NewKeeper(backup.KeeperConfig{
 		Dir: c.BackupDir, Every: c.BackupEvery, Keep: c.BackupKeep, Set: c.Set, Node: c.ID, Logger: c.Logger, CheckRoom: checkRoom,
-		SharesDisk: func() bool {
-			if storeFree == nil {
-				return false
-			}
-			here, hereErr := storeFree()
-			there, thereErr := format.Free(c.BackupDir)
-			return hereErr == nil && thereErr == nil && max(here, there)-min(here, there) <= sameFreeSpace
-		},
 	}, from)
 }
 
 // DeleteOldestBackup frees space for a store that cannot start because the disk of dir is full. The newest
 // backup stays, as do backups on another disk.
 func (c *Config) DeleteOldestBackup(dir string) {
-	c.newKeeper(func() (uint64, error) { return format.Free(dir) }, nil, nil).GiveWay()
+	if c.backupsShareDisk(func() (uint64, error) { return format.Free(dir) }) {
+		c.newKeeper(nil, nil).GiveWay()
+	}
 }
 
-// newerUpload implements leader.Config.NewerUpload.
-func (n *Node) newerUpload() (name, whyUnknown string) {
-	if n.uploads == nil || n.group.Verified() {
+// runBackups writes and uploads backups until the node stops. A file system that hangs cannot be interrupted, so a
+// stop waits for that work only until quiesceMax has passed.
+func (n *Node) runBackups() {
+	var work sync.WaitGroup
+	if n.uploads != nil {
+		work.Go(func() { n.uploads.Run(n.ctx, n.ownData) })
+	}
+	work.Go(func() {
+		n.backups.Load()
+		// There is nothing to back up before the Set is bootstrapped.
+		if n.backups.Every() > 0 && n.WaitReady(n.ctx) == nil {
+			n.backups.Run(n.ctx)
+		}
+	})
+	ended := make(chan struct{})
+	go func() {
+		work.Wait()
+		close(ended)
+	}()
+	<-n.ctx.Done()
+	select {
+	case <-ended:
+	case <-time.After(quiesceMax):
+		n.log.Warn("the store stops without waiting for backup_dir", zap.String("dir", n.cfg.BackupDir))
+	}
+}
+
+// newerBackup implements leader.Config.NewerBackup. Only the first leader after a stop of all stores must know
+// the answer.
+func (n *Node) newerBackup() (reason, whyUnknown string) {
+	verified := n.group.Verified()
+	if !verified && !n.backups.Loaded() {
+		return "", fmt.Sprintf("all stores have restarted, so the Set serves only once %s has shown that their data is current: "+
+			"make that directory answer or, if no disk was rolled back, start the stores with another backup_dir", n.cfg.BackupDir)
+	}
+	var path string
+	_ = n.group.Read(func(st *state.State) { path = n.backups.NewerThan(st) }) // A failed state machine ends the term.
+	if path != "" {
+		return status.NewerBackup(n.cfg.ID, filepath.Base(path)), ""
+	}
+	if verified || n.uploads == nil {
 		return "", ""
 	}
 	if whyUnknown = n.uploads.Unlisted(); whyUnknown != "" {
 		return "", whyUnknown
 	}
-	return n.uploads.NewerThan(n.ownData(), n.ownData), ""
+	if name := n.uploads.NewerThan(n.ownData(), n.ownData); name != "" {
+		return status.NewerBackup("the backup_url of "+n.cfg.ID, name), ""
+	}
+	return "", ""
 }
 
 // closeIfBehindBucket closes the Set when the bucket has a newer backup. It covers a leader that has

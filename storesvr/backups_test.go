@@ -14,6 +14,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -151,4 +152,26 @@ func TestOnlyABackupThatWasServedIsAuditedAsOne(t *testing.T) {
 			t.Errorf("the audit log has %q, want %q", got, want)
 		}
 	})
+}
+
+func TestBackupsShareTheDiskOnlyIfTheirFreeSpaceIsTheStores(t *testing.T) {
+	cfg := Config{BackupDir: t.TempDir()}
+	free, err := format.Free(cfg.BackupDir)
+	testenv.Must(t, err)
+	for name, c := range map[string]struct {
+		readings []uint64
+		want     bool
+	}{
+		"a store that writes meanwhile": {[]uint64{2 * free, free / 2}, true},
+		"a fuller disk":                 {[]uint64{free / 2, free / 2}, false},
+		"an emptier disk":               {[]uint64{2 * free, 2 * free}, false},
+	} {
+		got := cfg.backupsShareDisk(func() (next uint64, _ error) {
+			next, c.readings = c.readings[0], c.readings[1:]
+			return next, nil
+		})
+		if got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
 }

@@ -86,10 +86,10 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	own := cfg.node(changed)
-	n.backups = cfg.newKeeper(st.Free, n.checkRoomForBackup, backupSource{group, n})
+	n.backups = cfg.newKeeper(n.checkRoomForBackup, backupSource{group, n})
 	n.leader = leader.New(n.ctx, leader.Config{
-		Node: own, Peers: cfg.Peers, Placement: cfg.Placement, Clock: cfg.Clock, Probe: cfg.Probe, NewerBackup: n.backups.NewerThan,
-		NewerUpload: n.newerUpload, RequestsMax: cfg.RequestIDs,
+		Node: own, Peers: cfg.Peers, Placement: cfg.Placement, Clock: cfg.Clock, Probe: cfg.Probe, NewerBackup: n.newerBackup,
+		RequestsMax: cfg.RequestIDs,
 	}, group)
 	if err := n.leader.CheckFile(sections, spaces); err != nil {
 		n.cancel()
@@ -106,17 +106,9 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 		Spaces: cfg.Spaces, UploadFailure: uploads.Failure, NewestUpload: uploads.Newest, StoredKeys: n.census.Keys,
 		SpaceKeys: n.census.Spaces, CheckNoBackups: n.cfg.CheckNoBackups,
 	}, group, n.leader, n.moves)
-	if uploads != nil {
-		n.wg.Go(func() { uploads.Run(n.ctx, n.ownData) })
-	}
+	n.wg.Go(n.runBackups)
 	n.wg.Go(func() { n.askDirectory(lost) })
 	n.wg.Go(n.warnOfIgnoredSettings)
-	n.wg.Go(func() {
-		// There is nothing to back up before the Set is bootstrapped.
-		if n.backups.Every() > 0 && n.WaitReady(n.ctx) == nil {
-			n.backups.Run(n.ctx)
-		}
-	})
 	n.wg.Go(func() { expiry.Log(n.ctx, cfg.Certs, n.log) })
 	n.wg.Go(func() { own.Events.Run(n.ctx, n.moves.Note) })
 	n.wg.Go(func() {

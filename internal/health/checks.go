@@ -82,10 +82,14 @@ func (s *Set) problems(now time.Time) []Problem {
 	for _, n := range s.Stores {
 		// Such a leader reports too little for the other checks, which would find lost stores.
 		if why := n.Report.GetWaitsForBucket(); why != "" {
+			command := "seqctl status"
+			if url := n.Report.UploadUrl; url != "" {
+				command = "seqctl verify " + shell.Quote(url)
+			}
 			in.add(Problem{
-				Kind: NoLeader, Bad: true, Node: n.Id, Command: "seqctl verify " + shell.Quote(n.Report.UploadUrl),
+				Kind: NoLeader, Bad: true, Node: n.Id, Command: command,
 				Why: "No data is known to be lost, so do not recover it: " + why + ".",
-			}, "Set %s waits for its bucket", s.Name)
+			}, "Set %s waits for its bucket or backup_dir", s.Name)
 			return in.found
 		}
 	}

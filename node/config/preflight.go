@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/memory"
@@ -103,7 +104,7 @@ func (s *Security) preflight(k *Keys, cluster, node, advertised string) error {
 func (c *StoreSvr) checkDirs(k *Keys) error {
 	err := checkWritable(k, "data", c.Data)
 	if k.given("backup-dir") { // The default is inside the data directory.
-		err = errors.Join(err, checkWritable(k, "backup-dir", c.BackupDir))
+		err = errors.Join(err, checkBackupDir(k, c.BackupDir))
 	}
 	if err != nil {
 		return err
@@ -132,6 +133,27 @@ func nearestExisting(dir string) string {
 func warnIfVolatile(k *Keys, flag, dir, consequence string) {
 	if dir != "" && inMemory(nearestExisting(dir)) {
 		k.warn(flag, "%s is on an in-memory file system, so %s: use a disk", dir, consequence)
+	}
+}
+
+// backupDirPatience is how long a start waits for backup_dir. It is shorter than a lease, so that a crashed node
+// still keeps its session.
+const backupDirPatience = time.Second
+
+// checkBackupDir only warns of a directory that hangs, because the Set may need this store for its quorum.
+func checkBackupDir(k *Keys, dir string) error {
+	answered := make(chan struct{})
+	go func() { // A file system that hangs cannot be interrupted.
+		defer close(answered)
+		inMemory(nearestExisting(dir))
+	}()
+	select {
+	case <-answered:
+		warnIfVolatile(k, "backup-dir", dir, "a reboot erases the backups")
+		return checkWritable(k, "backup-dir", dir)
+	case <-time.After(backupDirPatience):
+		k.warn("backup-dir", "%s does not answer: check its disk or network share", dir)
+		return nil
 	}
 }
 

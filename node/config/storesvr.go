@@ -119,9 +119,6 @@ func (c *StoreSvr) Check(k *Keys) error {
 		add(k.Problem("data", "must be given: name the data directory with --data, or in the configuration file"))
 	}
 	warnIfVolatile(k, "data", c.Data, "a reboot erases this store's counters")
-	if k.given("backup-dir") {
-		warnIfVolatile(k, "backup-dir", c.BackupDir, "a reboot erases the backups")
-	}
 	for _, e := range c.endpoints() {
 		add(e.check(k)...)
 	}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,6 +20,7 @@ func TestDataOrBackupDirectoryOnTmpfsCausesWarning(t *testing.T) {
 		for _, c := range []interface {
 			Declare(*pflag.FlagSet)
 			Check(*Keys) error
+			Preflight(*Keys) error
 		}{&StoreSvr{}, &Combined{}} {
 			k := NewKeys(pflag.NewFlagSet("", pflag.ContinueOnError), c.Declare)
 			if err := k.Load("", func(name string) (string, bool) { return env[name], env[name] != "" }); err != nil {
@@ -27,7 +29,8 @@ func TestDataOrBackupDirectoryOnTmpfsCausesWarning(t *testing.T) {
 			if err := c.Check(k); err != nil {
 				t.Fatalf("%T: %v", c, err)
 			}
-			warnings := k.Warnings(nil)
+			_ = c.Preflight(k) // The other directory is not writable.
+			warnings := slices.DeleteFunc(k.Warnings(nil), func(w error) bool { return !strings.Contains(w.Error(), "in-memory") })
 			if tc.want == "" && len(warnings) > 0 || tc.want != "" && (len(warnings) != 1 || !strings.Contains(fmt.Sprint(warnings), tc.want)) {
 				t.Errorf("%T: warnings %v, want %q", c, warnings, tc.want)
 			}

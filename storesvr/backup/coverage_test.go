@@ -42,7 +42,7 @@ func TestLargeCounterIncreaseTriggersBackupWhileSetIsInService(t *testing.T) {
 		expect(3*time.Hour, 2, "while closed")
 
 		restarted := NewKeeper(cfg, from)
-		if restarted.loadNewest(); restarted.Covers() != k.Covers() {
+		if restarted.Load(); restarted.Covers() != k.Covers() {
 			t.Errorf("after a restart it covers %+v, want %+v", restarted.Covers(), k.Covers())
 		}
 	})

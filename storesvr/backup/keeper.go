@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -12,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -33,13 +33,12 @@ type KeeperConfig struct {
 	// Set and Node identify the store that is backed up.
 	Set, Node string
 	Logger    *zap.Logger
-	// CheckRoom, if not nil, returns an error if a backup must not grow by that many bytes.
+	// CheckRoom, if not nil, returns an error if that many more bytes in Dir would take space that the store needs.
 	CheckRoom func(bytes uint64) error
-	// SharesDisk, if not nil, reports whether deleting a backup frees space for the store.
-	SharesDisk func() bool
 }
 
-// Keeper writes scheduled backups of a running store.
+// Keeper writes scheduled backups of a running store. The backup directory may be a network share that hangs, so only
+// Load, Run and GiveWay touch it.
 type Keeper struct {
 	cfg  KeeperConfig
 	from Replica
@@ -47,15 +46,21 @@ type Keeper struct {
 	postponed time.Time
 	// path of the backup that GiveWay last found damaged
 	damaged string
-	// These are the header and path of the newest backup that existed when this process started.
+	// These are the header and path of the newest backup that existed when this process started. They are
+	// constant once loaded is set.
 	inherited     Heading
 	inheritedFile string
+	loaded        atomic.Bool
 
 	mu       sync.Mutex
 	firstDue time.Time // when the Set was first seen in service
 	newest   time.Time
 	file     string // path of the newest backup
 	covers   state.Coverage
+	// lost says why the newest backup cannot be found, or is empty.
+	lost string
+	// asked is when the unanswered look at the directory began, or zero.
+	asked    time.Time
 	failure  string
 	failures uint64
 }
@@ -63,14 +68,20 @@ type Keeper struct {
 // NewKeeper returns a Keeper. Call Run to start making backups.
 func NewKeeper(cfg KeeperConfig, from Replica) *Keeper {
 	k := &Keeper{cfg: cfg, from: from}
-	k.loadNewest()
+	k.loaded.Store(cfg.Dir == "")
 	return k
 }
+
+// Loaded reports whether Load has finished. NewerThan finds no backup before that.
+func (k *Keeper) Loaded() bool { return k.loaded.Load() }
 
 // NewerThan returns the path of a backup that is newer than st, which means that the stores have
 // lost data, or "" if there is none. It considers only the newest backup found at startup, and only
 // until the next backup, restore or reopen. st must include every committed entry.
 func (k *Keeper) NewerThan(st *state.State) string {
+	if !k.Loaded() {
+		return ""
+	}
 	h := &k.inherited
 	saved := status.Progress{BootstrapID: h.Covers.BootstrapID, Floor: uint64(h.Covers.Floor), Applied: h.Applied}
 	own := status.Progress{BootstrapID: st.Genesis.BootstrapID, Floor: uint64(st.Untouched), Applied: st.Applied}
@@ -89,12 +100,11 @@ func (k *Keeper) Every() time.Duration {
 }
 
 // Newest returns the time of the newest backup, and a description of the current problem, if any.
-// The problem is a failed attempt, a deleted backup file, or an overdue first backup.
+// The problem is a directory that hangs, a failed attempt, a deleted backup file, or an overdue first backup.
 func (k *Keeper) Newest() (made time.Time, failure string) {
-	lost := k.lost()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.newest, cmp.Or(k.failure, lost, k.firstOverdue())
+	return k.newest, cmp.Or(k.hang(), k.failure, k.lost, k.firstOverdue())
 }
 
 // firstOverdue returns an error message if the first backup is still missing after about two backup
@@ -102,19 +112,6 @@ func (k *Keeper) Newest() (made time.Time, failure string) {
 func (k *Keeper) firstOverdue() string {
 	if waited := time.Since(k.firstDue); k.newest.IsZero() && !k.firstDue.IsZero() && waited > 2*k.cfg.Every+time.Minute {
 		return fmt.Sprintf("the first backup has not completed after %v", waited.Round(time.Second))
-	}
-	return ""
-}
-
-func (k *Keeper) lost() string {
-	k.mu.Lock()
-	file := k.file
-	k.mu.Unlock()
-	if file == "" {
-		return ""
-	}
-	if _, err := os.Stat(file); err != nil {
-		return fmt.Sprintf("the newest backup is gone: %v", err)
 	}
 	return ""
 }
@@ -128,11 +125,11 @@ func (k *Keeper) Failures() uint64 {
 
 // Covers returns the Set's counter growth up to the newest backup, or zero if there is no backup.
 func (k *Keeper) Covers() state.Coverage {
-	if k.lost() != "" {
-		return state.Coverage{}
-	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if k.lost != "" {
+		return state.Coverage{}
+	}
 	return k.covers
 }
 
@@ -152,6 +149,10 @@ func (k *Keeper) Run(ctx context.Context) {
 	if k.Every() == 0 {
 		return
 	}
+	k.Load()
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	watcher.Go(func() { k.watchDir(ctx) })
 	failures := 0
 	for rest := time.Duration(0); k.awaitDue(ctx, rest); {
 		began := time.Now()
@@ -167,24 +168,6 @@ func (k *Keeper) Run(ctx context.Context) {
 		rest = backoff.Policy{First: 2 * coveragePoll, Longest: retryAfter}.Delay(failures)
 		failures++
 		k.cfg.Logger.Error("no backup was made", zap.String("dir", k.cfg.Dir), zap.Error(err))
-	}
-}
-
-func (k *Keeper) loadNewest() {
-	files := k.files()
-	if len(files) == 0 {
-		return
-	}
-	f, err := os.Open(filepath.Join(k.cfg.Dir, files[len(files)-1]))
-	if err != nil {
-		return
-	}
-	defer f.Close()
-	if st, err := f.Stat(); err == nil {
-		h, _ := readHeading(bufio.NewReaderSize(f, headingMax)) // a backup with a damaged header counts as outdated
-		h.Made = st.ModTime()
-		k.note(h.Heading, f.Name())
-		k.inherited, k.inheritedFile = h.Heading, f.Name()
 	}
 }
 
@@ -204,7 +187,7 @@ func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 		if open {
 			k.noteOpen()
 		}
-		if waited := time.Since(began); open && (waited >= scheduled || waited >= rest && (k.lost() != "" || k.Covers().Outdated(now) != "")) && k.current(ctx) {
+		if waited := time.Since(began); open && (waited >= scheduled || waited >= rest && (k.newestIsLost() || k.Covers().Outdated(now) != "")) && k.current(ctx) {
 			return true
 		}
 	}
@@ -228,7 +211,7 @@ func (k *Keeper) note(h Heading, file string) {
 	defer k.mu.Unlock()
 	// Attach a monotonic reading, so that a step of the wall clock does not change the backup's age.
 	now := time.Now()
-	k.newest, k.covers, k.file, k.failure = now.Add(h.Made.Sub(now)), h.Covers, file, ""
+	k.newest, k.covers, k.file, k.failure, k.lost = now.Add(h.Made.Sub(now)), h.Covers, file, "", ""
 }
 
 func (k *Keeper) noteOpen() {

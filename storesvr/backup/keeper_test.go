@@ -113,15 +113,20 @@ func TestReadRejectsDamagedHeader(t *testing.T) {
 func TestBackupSchedulerReportsAndReplacesDeletedBackup(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Hour, Keep: 3, Set: "s1", Node: "n1", Logger: zap.NewNop()}, &source{})
+		from := &laggingSource{}
+		from.current.Store(true)
+		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Hour, Keep: 3, Set: "s1", Node: "n1", Logger: zap.NewNop()}, from)
 		go k.Run(t.Context())
 		time.Sleep(time.Minute + coveragePoll/2)
+		from.current.Store(false) // This holds back the replacement.
 		if err := os.RemoveAll(dir); err != nil {
 			t.Fatal(err)
 		}
+		time.Sleep(coveragePoll)
 		if _, failure := k.Newest(); !strings.Contains(failure, "is gone") {
 			t.Errorf("after the deletion: %q", failure)
 		}
+		from.current.Store(true)
 		time.Sleep(2 * coveragePoll)
 		if _, failure := k.Newest(); failure != "" || len(k.files()) != 1 {
 			t.Errorf("afterwards: %q, files %q", failure, k.files())

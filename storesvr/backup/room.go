@@ -55,13 +55,14 @@ func (k *Keeper) makeRoom(bytes uint64) error {
 	}
 }
 
-// GiveWay deletes the oldest backup if that frees space for the store, and reports whether it has. The newest
+// GiveWay deletes the oldest backup to free space for the store, and reports whether it has. The newest
 // backup stays, and so does every file that the newest one does not replace. A damaged backup replaces none.
 func (k *Keeper) GiveWay() bool {
+	k.Load()
 	k.mu.Lock()
 	newest := k.file
 	k.mu.Unlock()
-	if newest == "" || len(k.files()) < 2 || k.cfg.SharesDisk == nil || !k.cfg.SharesDisk() {
+	if newest == "" || len(k.files()) < 2 {
 		return false
 	}
 	replaced, _ := k.replacedBy(newest) // An unreadable backup replaces nothing.

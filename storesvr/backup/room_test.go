@@ -61,21 +61,20 @@ func TestSkippedOrInterruptedBackupLeavesNoFile(t *testing.T) {
 func TestOldBackupsGiveWayToTheStoreButTheNewestStays(t *testing.T) {
 	for name, c := range map[string]struct {
 		// fit is how many files the disk has room for.
-		fit, want       int
-		shared, damaged bool
+		fit, want int
+		damaged   bool
 	}{
-		"enough room":             {fit: 9, want: 4, shared: true},
-		"a tight disk":            {fit: 3, want: 2, shared: true},
-		"a full disk":             {fit: 0, want: 1, shared: true},
-		"another disk":            {fit: 0, want: 4},
-		"a damaged newest backup": {fit: 0, want: 4, shared: true, damaged: true},
+		"enough room":             {fit: 9, want: 4},
+		"a tight disk":            {fit: 3, want: 2},
+		"a full disk":             {fit: 0, want: 1},
+		"a damaged newest backup": {fit: 0, want: 4, damaged: true},
 	} {
 		dir := t.TempDir()
 		synctest.Test(t, func(t *testing.T) {
 			var fit atomic.Int64
 			fit.Store(9)
 			k := NewKeeper(KeeperConfig{
-				Dir: dir, Every: time.Hour, Keep: 5, Set: "s1", Node: "n1", Logger: zap.NewNop(), SharesDisk: func() bool { return c.shared },
+				Dir: dir, Every: time.Hour, Keep: 5, Set: "s1", Node: "n1", Logger: zap.NewNop(),
 				CheckRoom: func(uint64) error {
 					if entries, _ := os.ReadDir(dir); int64(len(entries)) > fit.Load() {
 						return errNoRoom

@@ -60,12 +60,9 @@ type Config struct {
 	// RequestsMax is the maximum number of request IDs that the Set keeps for deduplication in
 	// exact spaces, or 0 for no limit.
 	RequestsMax int
-	// NewerBackup returns the path of a backup that is newer than the given state, or "" if there
-	// is none.
-	NewerBackup func(*state.State) string
-	// NewerUpload is like NewerBackup for the bucket and the current state. While the answer is unknown,
-	// whyUnknown says why, and this store does not serve. It must not block.
-	NewerUpload func() (name, whyUnknown string)
+	// NewerBackup returns why the Set must close if a backup is newer than its data, and otherwise "". While
+	// the answer is unknown, whyUnknown says why, and this store does not serve. It must not block.
+	NewerBackup func() (reason, whyUnknown string)
 }
 
 // Duty is a background task that runs while this node is the leader. It must return when ctx ends.

@@ -2,14 +2,12 @@ package leader
 
 import (
 	"maps"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -26,26 +24,21 @@ func (t *term) prepare() bool {
 	}
 	var bootstrapped, interrupted, converted, open, outdated bool
 	var stores map[string]state.StoreNode
-	var newer string
 	if err := l.group.Read(func(st *state.State) {
 		bootstrapped, stores = st.Meta.Genesis.Sections != 0, maps.Clone(st.Meta.Stores)
 		converted = bootstrapped && st.Lease == 0
 		interrupted = bootstrapped && !converted && len(stores) == 0
 		outdated = bootstrapped && st.ClusterVersion() < state.MinVersion
 		open = bootstrapped && st.Closed == ""
-		if open {
-			newer = l.cfg.NewerBackup(st)
-		}
 	}); err != nil {
 		return false
 	}
-	place := l.cfg.Self.ID
-	if open && !interrupted && newer == "" {
+	var newer string
+	if open && !interrupted {
 		var ok bool
-		if newer, ok = t.awaitBucket(); !ok {
+		if newer, ok = t.awaitBackups(); !ok {
 			return false
 		}
-		place = "the backup_url of " + place
 	}
 	var todo []state.Command
 	if !bootstrapped || interrupted {
@@ -69,9 +62,8 @@ func (t *term) prepare() bool {
 		todo = slices.Insert(todo, 0, state.Command(state.SetVersion{Version: state.MinVersion}))
 	}
 	if newer != "" {
-		reason := status.NewerBackup(place, filepath.Base(newer))
-		t.log.Error("the set is closed", zap.String("reason", reason))
-		todo = append(todo, state.Close{Reason: reason})
+		t.log.Error("the set is closed", zap.String("reason", newer))
+		todo = append(todo, state.Close{Reason: newer})
 	}
 	// Register the stores last. A later leader that finds none registered then knows that the
 	// bootstrap was interrupted.
@@ -95,26 +87,26 @@ func (t *term) prepare() bool {
 }
 
 const (
-	bucketPoll = 20 * time.Millisecond
-	// bucketPatience is how long a leader waits for the bucket before it logs that.
-	bucketPatience = 5 * time.Second
+	backupsPoll = 20 * time.Millisecond
+	// backupsPatience is how long a leader waits for the backups before it logs that.
+	backupsPatience = 5 * time.Second
 )
 
-// awaitBucket returns the name of an uploaded backup that is newer than the Set's data, or "". It returns
+// awaitBackups returns why the Set must close if a backup is newer than its data, and otherwise "". It returns
 // false if the term ends before that is known.
-func (t *term) awaitBucket() (newer string, ok bool) {
+func (t *term) awaitBackups() (newer string, ok bool) {
 	defer t.waits.Store(nil)
 	for began, told := time.Now(), false; ; {
-		newer, whyUnknown := t.l.cfg.NewerUpload()
+		newer, whyUnknown := t.l.cfg.NewerBackup()
 		if whyUnknown == "" {
 			return newer, true
 		}
 		t.waits.Store(&whyUnknown)
-		if !told && time.Since(began) >= bucketPatience {
+		if !told && time.Since(began) >= backupsPatience {
 			told = true
-			t.log.Warn("waiting for the bucket", zap.String("why", whyUnknown))
+			t.log.Warn("waiting for the backups", zap.String("why", whyUnknown))
 		}
-		if !notify.Pause(t.ctx, bucketPoll) {
+		if !notify.Pause(t.ctx, backupsPoll) {
 			return "", false
 		}
 	}

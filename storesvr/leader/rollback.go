@@ -35,7 +35,7 @@ func (t *term) awaitEvidence() bool {
 	if t.l.group.Verified() || t.l.group.Read(look) != nil || !open || wait == 0 {
 		return true
 	}
-	t.log.Info("all stores were down, so the leader first lets the AllocSvrs check its data", zap.Duration("for", wait))
+	t.log.Info("leading after a stop of all stores, but not serving until the AllocSvrs have checked the data", zap.Duration("for", wait))
 	t.hearing.Store(true)
 	defer t.hearing.Store(false)
 	for began := time.Now(); open && time.Since(began) < wait; _ = t.l.group.Read(look) {

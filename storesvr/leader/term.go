@@ -44,7 +44,7 @@ type term struct {
 	ready     atomic.Bool
 	// hearing is set during awaitEvidence.
 	hearing atomic.Bool
-	// waits says why prepare waits for the bucket. It is nil otherwise.
+	// waits says why prepare waits for the backups. It is nil otherwise.
 	waits atomic.Pointer[string]
 	wake  chan struct{}
 	// directivesChanged is signaled when the section assignments to send to AllocSvrs may have

@@ -49,7 +49,7 @@ func TestRolledBackNodeIssuesNothingWhileItAsksTheBucket(t *testing.T) {
 			return false
 		})
 		node.start()
-		node.logged("waiting for the bucket")
+		node.logged("waiting for the backups")
 		n.run("! " + ctlAt(1) + "--timeout 1s alloc 7")
 		close(answer)
 		n.awaitClosed()

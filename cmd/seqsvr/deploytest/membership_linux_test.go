@@ -1,7 +1,9 @@
 package deploytest_test
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -117,6 +119,40 @@ func TestStatusReportsFailingBackupsAndDeletedDataOnEveryStore(t *testing.T) {
 			n.run(fmt.Sprintf("rm -r 10.0.0.%d/lib/data", i+1))
 			startAll(p)
 		}
+		n.eventually(plainCtl + "status --check")
+	})
+}
+
+func TestHungBackupShareStopsOnlyTheBackups(t *testing.T) {
+	isolated(t, func(n *network) {
+		// The mounts of this namespace reach those of the machines.
+		share := n.dir + "/share"
+		n.run("mount --make-shared /run; mkdir share")
+		n.startPlain("--backup-dir " + share)
+		k := counters{s: n.shell}
+		n.eventually("test $(ls share | wc -l) -ge 3")
+
+		// A FUSE file system whose server never reads a request hangs until its device is closed.
+		device, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
+		n.must(err)
+		defer device.Close()
+		n.must(syscall.Mount("hung", share, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", device.Fd())))
+		n.eventually("! " + plainCtl + "status --check > out; grep 'share has not answered' out")
+		for _, p := range n.nodes { // One of them leads.
+			stop(p)
+			startAll(p)
+			k.next(n.dial(allNodes), "a restart")
+		}
+
+		// Only a backup could show that all disks were rolled back.
+		stop(n.nodes...)
+		for _, p := range n.nodes {
+			p.start()
+		}
+		n.eventually(plainCtl + "--timeout 5s status | grep 'waits for its bucket or backup_dir'")
+		n.must(errors.Join(syscall.Unmount(share, syscall.MNT_DETACH), device.Close()))
+		awaitReady(n.nodes...)
+		k.next(n.dial(allNodes), "the share's return")
 		n.eventually(plainCtl + "status --check")
 	})
 }
