@@ -1,6 +1,7 @@
 package allocsvr
 
 import (
+	"encoding/binary"
 	"fmt"
 	"testing"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
@@ -344,27 +346,34 @@ func TestResidentKeysAreEvictedWhenMemoryRunsShort(t *testing.T) {
 		if st := a.Stats(); st.Evicted == 0 {
 			t.Errorf("nothing was evicted: %+v", st)
 		}
-		for _, want := range []bool{true, false} {
-			time.Sleep(2 * reportEvery)
-			if spaces := a.serving.Load().spaceReports(); !spaces[0].Resident || spaces[0].Evicting != want || spaces[1].Resident {
-				t.Errorf("reported %+v and %+v, want evicting: %v", spaces[0], spaces[1], want)
-			}
-			time.Sleep(10 * time.Minute)
-		}
-		if report := a.report.Load(); report.ArenaResidentBytes != a.Stats().ArenaBytes || report.ArenaCapacityBytes != 230*4096 {
-			t.Errorf("reported %+v", report)
+		if spaces := a.serving.Load().spaceReports(); !spaces[0].Resident || spaces[1].Resident {
+			t.Errorf("reported %+v and %+v", spaces[0], spaces[1])
 		}
 	})
 }
 
-func TestReportedCapacityEndsWhereKeysAreEvictedOrSpilled(t *testing.T) {
-	for highWater, pages := range map[int]int64{50: 128, 99: 230, -1: 230} {
-		inRig(t, storetest.Config{Auto: true, Sections: 64}, func(r *rig) {
-			a := r.boot("a1", resident, func(c *Config) { c.ArenaMaxBytes, c.ArenaHighWater = 2<<20, highWater })
-			time.Sleep(2 * reportEvery)
-			if got := a.report.Load().ArenaCapacityBytes; got != pages*4096 {
-				t.Errorf("high water %d: %d bytes, want %d pages", highWater, got, pages)
+func TestIdleResidentKeysGiveWayToRequestIDs(t *testing.T) {
+	inRig(t, storetest.Config{Auto: true, Sections: 4}, func(r *rig) {
+		a := r.boot("a1", resident, func(c *Config) { c.ArenaMaxBytes = 2 << 20 })
+		touchAll(t, a, 80_000, everyUID, 1)
+		time.Sleep(time.Hour)
+		// These IDs fill 80 of the arena's 256 pages.
+		request := func(i uint64) int64 {
+			id := make([]byte, 16)
+			binary.BigEndian.PutUint64(id, i+1)
+			reply, err := a.Alloc(r.t.Context(), &seqpb.AllocRequest{Uids: []uint64{1}, RequestIds: [][]byte{id}})
+			if err != nil || len(reply.Failures) > 0 {
+				t.Fatalf("request %d: %v, %+v", i, err, reply)
 			}
-		})
-	}
+			return int64(reply.First[0])
+		}
+		first := request(0)
+		for i := range uint64(10_000) {
+			request(i)
+			time.Sleep(5 * time.Millisecond)
+		}
+		if again := request(0); again != first {
+			t.Errorf("the retry got %d after %d", again, first)
+		}
+	})
 }

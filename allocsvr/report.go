@@ -7,10 +7,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
 )
 
 const reportEvery = time.Second
@@ -44,8 +42,6 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 		effective, configured := s.window.Retention(s.window.Now())
 		r.RequestWindowEffectiveMs, r.RequestWindowMs = effective.Milliseconds(), configured.Milliseconds()
 
-		r.ArenaResidentBytes, r.ArenaCapacityBytes = s.residentBytes()
-
 		// Report a full arena only if eviction frees nothing while requests wait for space, or if
 		// eviction is disabled.
 		_, used, limit := s.arena.Usage()
@@ -75,39 +71,16 @@ func (s *Server) currentReport() *seqpb.NodeReport {
 	return &r
 }
 
-// residentBytes returns what the keys of resident spaces take of the arena, and how much keys may take
-// before some are evicted or spilled.
-func (s *Server) residentBytes() (used, capacity int64) {
-	sv := s.serving.Load()
-	if sv == nil {
-		return 0, 0
-	}
-	spaces := sv.Spaces()
-	for _, sp := range spaces.All() {
-		if spaces.Resident(sp.ID) {
-			used += s.arena.SpaceBytes(sp.ID)
-		}
-	}
-	_, _, pages := s.arena.Usage()
-	percent := parcel.LoadPercent
-	if s.cfg.ArenaHighWater > 0 {
-		percent = min(percent, s.cfg.ArenaHighWater)
-	}
-	pages = pages * int64(percent) / 100
-	return used, pages * arena.PageWords * 8
-}
-
 // spaceReports describes how this node serves each space.
 func (v *serving) spaceReports() []*seqpb.SpaceSteps {
 	var reports []*seqpb.SpaceSteps
 	spaces := v.Spaces()
 	for _, l := range spaces.Steps() {
 		sp, _ := spaces.Named(l.Space)
-		resident := spaces.Resident(sp.ID)
 		reports = append(reports, &seqpb.SpaceSteps{
 			Space: l.Space, Adaptive: l.Steps.Adaptive, Min: uint64(l.Steps.Least()), Max: uint64(l.Steps.Largest()),
 			TargetMs: uint64(l.Steps.Target.Milliseconds()), Raises: l.Reservations, Numbers: l.Numbers,
-			Resident: resident, Evicting: resident && v.evicter.Squeezed(sp.ID),
+			Resident: spaces.Resident(sp.ID),
 		})
 	}
 	return reports

@@ -136,7 +136,7 @@ func Start(cfg Config) (_ *Server, err error) {
 	previous := cfg.Resumption.await()
 	s.arena, s.claim = cfg.Resumption.arena, cfg.Resumption.claim
 	s.window = requestid.NewWindow(requestid.Options{
-		Arena: s.arena, EntriesMax: cfg.WindowEntriesMax, FillPercent: cfg.ArenaHighWater - evict.Hysteresis, Window: cfg.Window, Logger: log,
+		Arena: s.arena, EntriesMax: cfg.WindowEntriesMax, Window: cfg.Window, Logger: log,
 	})
 	s.session = storelink.NewSession(storelink.Config{
 		Peer: storelink.Peer{

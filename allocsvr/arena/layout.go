@@ -124,8 +124,7 @@ type slotPool struct {
 	free    []uint32
 	limbo   []limboSlot // freed slots that may still have readers, oldest first
 	used    int
-	records int                   // slots used by the deduplication cache
-	bySpace map[terms.SpaceID]int // slots used by keys
+	records int // slots used by the deduplication cache
 }
 
 type limboSlot struct {
@@ -171,8 +170,6 @@ func (p *slotPool) count(d dirEntry, n int) {
 	p.used += n
 	if d.kind == kindRecords {
 		p.records += n
-	} else {
-		p.bySpace[d.space] += n
 	}
 }
 

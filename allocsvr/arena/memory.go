@@ -56,7 +56,6 @@ func newMapping(h header, r region.Region, guard *Guard, owner *cellOwner, bytes
 	m.intents = table[tableWords:]
 	m.pool = &slotPool{
 		region: r, guard: guard, bytesMax: bytesMax, dir: directoryOf(r), front: h.frontBytes(), counter: &front[wordExtents],
-		bySpace: map[terms.SpaceID]int{},
 	}
 	for i := range h.extents {
 		offset := h.frontBytes() + int64(i)*extentBytes

@@ -207,7 +207,7 @@ func TestUIDTakesTheSameMemoryAtAnyDensity(t *testing.T) {
 		for i := range uint64(keys) {
 			ensure(t, a, uid(i*stride))
 		}
-		if st := a.Stats(); st.Keys != keys || st.Bytes > 36*keys || st.IndexBytes > 9*keys || a.SpaceBytes(1) != st.Bytes {
+		if st := a.Stats(); st.Keys != keys || st.Bytes > 36*keys || st.IndexBytes > 9*keys {
 			t.Errorf("one uid in %d: %+v", stride, st)
 		}
 	}

@@ -191,14 +191,3 @@ func (a *Arena) Usage() (keys, used, limit int64) {
 	defer p.mu.Unlock()
 	return int64(p.used - p.records), int64(p.used), p.limitPages()
 }
-
-// SpaceBytes returns the size of the pages that hold a space's keys.
-func (a *Arena) SpaceBytes(id terms.SpaceID) int64 {
-	m := a.mem.Load()
-	if m == nil {
-		return 0
-	}
-	m.pool.mu.Lock()
-	defer m.pool.mu.Unlock()
-	return int64(m.pool.bySpace[id]) * pageBytes
-}

@@ -2,7 +2,6 @@ package evict
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -12,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // Config configures an Evicter.
@@ -20,7 +18,7 @@ type Config struct {
 	Arena *arena.Arena
 	Table *sections.Table
 	Queue *storelink.Queue
-	// Window is the deduplication cache. The Evicter trims it before evicting any key.
+	// Window is the deduplication cache. Each step frees its expired pages.
 	Window *requestid.Window
 	// IdleAfter is how long a key may stay unused before it is evicted. HighWater is the arena
 	// usage, in percent, at which the least recently used keys are evicted.
@@ -42,8 +40,6 @@ type Evicter struct {
 
 	// stopWaiting ends the wait at the node's throttle.
 	stopWaiting atomic.Pointer[context.CancelFunc]
-	// squeezed maps a space's ID to the time when it last lost a page for lack of memory.
-	squeezed sync.Map
 
 	// Only the eviction goroutine accesses the remaining fields.
 	pace    pace
@@ -100,12 +96,6 @@ func (v *Evicter) MakeRoom() {
 	if stop := v.stopWaiting.Swap(nil); stop != nil {
 		(*stop)()
 	}
-}
-
-// Squeezed reports whether keys of a space were evicted for lack of memory in the last five minutes.
-func (v *Evicter) Squeezed(space terms.SpaceID) bool {
-	at, ok := v.squeezed.Load(space)
-	return ok && time.Since(at.(time.Time)) < 5*time.Minute
 }
 
 func (v *Evicter) run(ctx context.Context) {
@@ -239,7 +229,6 @@ func (v *Evicter) scanShelf(sh arena.Shelf, now time.Duration, needsRoom bool) [
 	whole := needsRoom && open && v.pace.evictable(youngest, v.crowded)
 	if whole {
 		sh.Leave()
-		v.squeezed.Store(sh.Space(), time.Now())
 	} else if open {
 		v.pace.keep(youngest)
 	}

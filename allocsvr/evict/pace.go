@@ -80,8 +80,8 @@ func (p *pace) evictable(youngest int, crowded bool) bool {
 
 func (p *pace) keep(youngest int) { p.kept[youngest]++ }
 
-// Hysteresis is how far below the high-water mark eviction stops, in percent of the arena.
-const Hysteresis = 10
+// hysteresis is how far below the high-water mark eviction stops, in percent of the arena.
+const hysteresis = 10
 
 // waterMark holds the arena usage at which eviction starts (high) and stops (low).
 type waterMark struct{ high, low int64 }
@@ -90,7 +90,7 @@ func waterMarkOf(limit int64, percent int) waterMark {
 	if percent < 0 {
 		return waterMark{high: limit, low: limit}
 	}
-	return waterMark{high: limit * int64(percent) / 100, low: limit * int64(max(percent-Hysteresis, 0)) / 100}
+	return waterMark{high: limit * int64(percent) / 100, low: limit * int64(max(percent-hysteresis, 0)) / 100}
 }
 
 // Reports whether memory is so short that keys must be evicted. The result is false while keys fill

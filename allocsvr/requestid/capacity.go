@@ -6,19 +6,14 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-const defaultFillPercent = 80
-
-// capacity returns how many pages the cache may hold now. The default is a third of the arena. It
-// shrinks to a small minimum when the key counters need that memory.
+// capacity returns how many pages the cache may hold now. The default is a third of the arena. Keys give way to the
+// cache, because an evicted key costs only a commit, whereas an evicted request ID can cost a second number.
 func (t *Window) capacity() int {
 	if t.pagesMax > 0 {
 		return t.pagesMax
 	}
-	keys, _, limit := t.arena.Usage()
-	base := int64(pagesFor(DefaultEntriesMax))
-	share, reserve := max(limit/3, base), min(limit/8, base)
-	spare := limit*int64(t.fillPercent)/100 - keys
-	return int(max(reserve, min(share, spare, indexPagesMax)))
+	_, _, limit := t.arena.Usage()
+	return int(min(limit/3, indexPagesMax))
 }
 
 // sparePages returns the number of pages that the cache may add. It is negative if the cache

@@ -46,14 +46,11 @@ func TestDefaultCacheHolds20MinutesOfRequestsAt8000PerSecond(t *testing.T) {
 	}
 }
 
-func TestCacheShrinksWhenCountersNeedArenaSpace(t *testing.T) {
+func TestCacheKeepsAThirdOfAnArenaThatCountersFill(t *testing.T) {
 	const n, now = 20_000, start + 20_000
 	f := sizedFixture(t, 2<<20) // an arena of 256 pages
 	f.send(uid(0), n)
-	if effective, configured := f.table.Retention(now); effective != configured {
-		t.Fatalf("retention %v before any eviction", effective)
-	}
-	for u := range uint64(200 * 128) {
+	for u := range uint64(160 * 128) {
 		in := f.a.Guard().Enter()
 		_, err := f.a.Ensure(uid(u))
 		in.Exit()
@@ -61,8 +58,8 @@ func TestCacheShrinksWhenCountersNeedArenaSpace(t *testing.T) {
 		f.table.Trim(now)
 	}
 	kept := uint64(f.table.Stats().Entries)
-	if kept < 31*pageEntries || kept > 32*pageEntries {
-		t.Errorf("%d request IDs remain, want the reserve of 32 pages", kept)
+	if kept < 84*pageEntries || kept > 85*pageEntries {
+		t.Errorf("%d request IDs remain, want 85 pages", kept)
 	}
 	if effective, _ := f.table.Retention(now); effective != time.Duration(kept+1)*time.Millisecond {
 		t.Errorf("retention %v with the requests of %d ms", effective, kept)

@@ -54,7 +54,7 @@ func TestRecordTakesAtMost48BytesInFullCacheWithManySections(t *testing.T) {
 	if testenv.Race || testing.Short() {
 		t.Skip("half a million records")
 	}
-	const sections, entriesMax = 512, DefaultEntriesMax / 2
+	const sections, entriesMax = 512, 1 << 19
 	a, err := arena.Open(arena.Options{Cluster: "test", Node: "a1", BootID: "boot-1", Region: region.NewHeap("heap", 0), MaxBytes: 256 << 20})
 	if err != nil {
 		t.Fatal(err)

@@ -17,21 +17,13 @@ import (
 // DefaultWindow is the default retention period of request IDs. A space can override it.
 const DefaultWindow = 20 * time.Minute
 
-// DefaultEntriesMax is the baseline cache capacity in records, about 40 MB. Unless a capacity is
-// configured, the cache grows beyond this in a large arena and shrinks when the arena is nearly
-// full.
-const DefaultEntriesMax = 1 << 20
-
 // Options configures a Window.
 type Options struct {
 	Arena *arena.Arena
-	// EntriesMax limits the number of records across all sections. If it is 0, the limit depends on
-	// the arena's size. Each page holds 127 records of one section, so a cache with many sections
+	// EntriesMax limits the number of records across all sections. If it is 0, the limit is a third
+	// of the arena. Each page holds 127 records of one section, so a cache with many sections
 	// needs extra capacity for partly filled pages.
 	EntriesMax int
-	// FillPercent stops the cache from growing once the cache and the counters together fill this
-	// percentage of the arena. It applies only if EntriesMax is 0. The default is 80.
-	FillPercent int
 	// Window is the retention period of records. The default is DefaultWindow.
 	Window time.Duration
 	Logger *zap.Logger
@@ -60,8 +52,7 @@ type Window struct {
 	pagesMax int // 0 if the capacity depends on the arena's size
 	limits   atomic.Pointer[limits]
 
-	fillPercent int
-	swept       atomic.Uint64 // Unix second of the last search for expired pages
+	swept atomic.Uint64 // Unix second of the last search for expired pages
 
 	sectionsMu sync.RWMutex
 	sections   []*section
@@ -78,9 +69,6 @@ type Window struct {
 // NewWindow returns a deduplication cache that is stored in an arena. Call it before calling
 // Arena.Adopt.
 func NewWindow(o Options) *Window {
-	if o.FillPercent <= 0 {
-		o.FillPercent = defaultFillPercent
-	}
 	if o.Window <= 0 {
 		o.Window = DefaultWindow
 	}
@@ -89,7 +77,6 @@ func NewWindow(o Options) *Window {
 		arena: o.Arena, records: &o.Arena.Records, log: o.Logger,
 		windowMS:    uint64(o.Window.Milliseconds()),
 		pagesMax:    min(pagesFor(o.EntriesMax), indexPagesMax),
-		fillPercent: o.FillPercent,
 		evictedUpTo: make(map[terms.SpaceID]uint64),
 		pages:       make(map[terms.SpaceID]int),
 	}

@@ -108,7 +108,6 @@ func (s *Set) problems(now time.Time) []Problem {
 		in.checkWatches()
 		in.checkOverload()
 		in.checkArenas()
-		in.checkResidentSpaces()
 		in.checkExactSpaces()
 		in.checkLosses()
 	}

@@ -5,21 +5,21 @@ package seqpb
 import (
 	"context"
 
-	"github.com/cloudwego/prutal"
+	prutal "github.com/cloudwego/prutal"
 )
 
 type StatusRequest struct {
 	// Answer with this node's own view; do not ask the leader.
-	Local bool `protobuf:"varint,1,opt,name=local" json:"local,omitempty"`
+	Local bool `protobuf:"varint,1,opt,name=local,proto3" json:"local,omitempty"`
 
 	// An AllocSvr answers with its own recent traffic only, without asking a store.
-	Traffic bool `protobuf:"varint,2,opt,name=traffic" json:"traffic,omitempty"`
+	Traffic bool `protobuf:"varint,2,opt,name=traffic,proto3" json:"traffic,omitempty"`
 
 	// Between stores: answer only with stopping and joining.
-	Liveness bool `protobuf:"varint,14,opt,name=liveness" json:"liveness,omitempty"`
+	Liveness bool `protobuf:"varint,14,opt,name=liveness,proto3" json:"liveness,omitempty"`
 
 	// Between stores, with local: ask no other store. Otherwise two stores that both act as leader would query each other forever.
-	NoProbes bool `protobuf:"varint,50,opt,name=no_probes" json:"no_probes,omitempty"`
+	NoProbes bool `protobuf:"varint,50,opt,name=no_probes,proto3" json:"no_probes,omitempty"`
 }
 
 func (x *StatusRequest) Reset() { *x = StatusRequest{} }
@@ -57,16 +57,16 @@ func (x *StatusRequest) GetNoProbes() bool {
 }
 
 type StatusReply struct {
-	Refusal    *Refusal         `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Cluster    string           `protobuf:"bytes,2,opt,name=cluster" json:"cluster,omitempty"`
-	ClusterId  string           `protobuf:"bytes,3,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	MapVersion uint64           `protobuf:"varint,4,opt,name=map_version" json:"map_version,omitempty"`
-	Sets       []*SetStatus     `protobuf:"bytes,5,rep,name=sets" json:"sets,omitempty"`
-	Traffic    []*TrafficSample `protobuf:"bytes,6,rep,name=traffic" json:"traffic,omitempty"`
+	Refusal    *Refusal         `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Cluster    string           `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	ClusterId  string           `protobuf:"bytes,3,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	MapVersion uint64           `protobuf:"varint,4,opt,name=map_version,proto3" json:"map_version,omitempty"`
+	Sets       []*SetStatus     `protobuf:"bytes,5,rep,name=sets,proto3" json:"sets,omitempty"`
+	Traffic    []*TrafficSample `protobuf:"bytes,6,rep,name=traffic,proto3" json:"traffic,omitempty"`
 
 	// For a liveness request: the store is shutting down; its vote does not count.
-	Stopping bool `protobuf:"varint,14,opt,name=stopping" json:"stopping,omitempty"`
-	Joining  bool `protobuf:"varint,15,opt,name=joining" json:"joining,omitempty"`
+	Stopping bool `protobuf:"varint,14,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	Joining  bool `protobuf:"varint,15,opt,name=joining,proto3" json:"joining,omitempty"`
 }
 
 func (x *StatusReply) Reset() { *x = StatusReply{} }
@@ -134,15 +134,15 @@ func (x *StatusReply) GetJoining() bool {
 // TopEntry is one user's use of one key. Its rates count each key of a request.
 type TopEntry struct {
 	// Empty for requests without keys.
-	Space string `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
+	Space string `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
 
 	// Empty for the sum of the space's keys that are not listed.
-	Key  string `protobuf:"bytes,2,opt,name=key" json:"key,omitempty"`
-	User string `protobuf:"bytes,3,opt,name=user" json:"user,omitempty"`
+	Key  string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	User string `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
 
 	// Includes the refusals.
-	PerSecond        float64 `protobuf:"fixed64,4,opt,name=per_second" json:"per_second,omitempty"`
-	RefusedPerSecond float64 `protobuf:"fixed64,5,opt,name=refused_per_second" json:"refused_per_second,omitempty"`
+	PerSecond        float64 `protobuf:"fixed64,4,opt,name=per_second,proto3" json:"per_second,omitempty"`
+	RefusedPerSecond float64 `protobuf:"fixed64,5,opt,name=refused_per_second,proto3" json:"refused_per_second,omitempty"`
 }
 
 func (x *TopEntry) Reset() { *x = TopEntry{} }
@@ -189,16 +189,16 @@ func (x *TopEntry) GetRefusedPerSecond() float64 {
 // TrafficSample counts the requests that one AllocSvr finished in one interval.
 type TrafficSample struct {
 	// The end of the interval (Unix ms).
-	EndMs    int64  `protobuf:"varint,1,opt,name=end_ms" json:"end_ms,omitempty"`
-	Requests uint64 `protobuf:"varint,2,opt,name=requests" json:"requests,omitempty"`
-	Errors   uint64 `protobuf:"varint,3,opt,name=errors" json:"errors,omitempty"`
+	EndMs    int64  `protobuf:"varint,1,opt,name=end_ms,proto3" json:"end_ms,omitempty"`
+	Requests uint64 `protobuf:"varint,2,opt,name=requests,proto3" json:"requests,omitempty"`
+	Errors   uint64 `protobuf:"varint,3,opt,name=errors,proto3" json:"errors,omitempty"`
 
 	// Per bucket of seqsvr_request_duration_seconds; not cumulative.
-	Latency []uint64 `protobuf:"varint,4,rep,packed,name=latency" json:"latency,omitempty"`
+	Latency []uint64 `protobuf:"varint,4,rep,packed,name=latency,proto3" json:"latency,omitempty"`
 
 	// The numbers that it issued, and the operations that the stores committed for it.
-	Numbers     uint64 `protobuf:"varint,5,opt,name=numbers" json:"numbers,omitempty"`
-	StoreWrites uint64 `protobuf:"varint,6,opt,name=store_writes" json:"store_writes,omitempty"`
+	Numbers     uint64 `protobuf:"varint,5,opt,name=numbers,proto3" json:"numbers,omitempty"`
+	StoreWrites uint64 `protobuf:"varint,6,opt,name=store_writes,proto3" json:"store_writes,omitempty"`
 }
 
 func (x *TrafficSample) Reset() { *x = TrafficSample{} }
@@ -250,70 +250,70 @@ func (x *TrafficSample) GetStoreWrites() uint64 {
 }
 
 type SetStatus struct {
-	Name         string         `protobuf:"bytes,1,opt,name=name" json:"name,omitempty"`
-	Ranges       []string       `protobuf:"bytes,2,rep,name=ranges" json:"ranges,omitempty"`
-	Stores       []*StoreStatus `protobuf:"bytes,3,rep,name=stores" json:"stores,omitempty"`
-	Allocs       []*AllocStatus `protobuf:"bytes,4,rep,name=allocs" json:"allocs,omitempty"`
-	RouteVersion uint64         `protobuf:"varint,5,opt,name=route_version" json:"route_version,omitempty"`
-	Sections     uint32         `protobuf:"varint,6,opt,name=sections" json:"sections,omitempty"`
-	Unowned      uint32         `protobuf:"varint,7,opt,name=unowned" json:"unowned,omitempty"`
-	Moving       uint32         `protobuf:"varint,8,opt,name=moving" json:"moving,omitempty"`
+	Name         string         `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Ranges       []string       `protobuf:"bytes,2,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	Stores       []*StoreStatus `protobuf:"bytes,3,rep,name=stores,proto3" json:"stores,omitempty"`
+	Allocs       []*AllocStatus `protobuf:"bytes,4,rep,name=allocs,proto3" json:"allocs,omitempty"`
+	RouteVersion uint64         `protobuf:"varint,5,opt,name=route_version,proto3" json:"route_version,omitempty"`
+	Sections     uint32         `protobuf:"varint,6,opt,name=sections,proto3" json:"sections,omitempty"`
+	Unowned      uint32         `protobuf:"varint,7,opt,name=unowned,proto3" json:"unowned,omitempty"`
+	Moving       uint32         `protobuf:"varint,8,opt,name=moving,proto3" json:"moving,omitempty"`
 
 	// Why the Set is closed; empty: it is open.
-	Closed string `protobuf:"bytes,9,opt,name=closed" json:"closed,omitempty"`
+	Closed string `protobuf:"bytes,9,opt,name=closed,proto3" json:"closed,omitempty"`
 
 	// The time of the leader's newest backup (Unix ms) and its backup interval; 0 without scheduled backups.
-	BackupMs      uint64 `protobuf:"varint,10,opt,name=backup_ms" json:"backup_ms,omitempty"`
-	BackupEveryMs uint64 `protobuf:"varint,11,opt,name=backup_every_ms" json:"backup_every_ms,omitempty"`
+	BackupMs      uint64 `protobuf:"varint,10,opt,name=backup_ms,proto3" json:"backup_ms,omitempty"`
+	BackupEveryMs uint64 `protobuf:"varint,11,opt,name=backup_every_ms,proto3" json:"backup_every_ms,omitempty"`
 
 	// Why the last backup failed; empty if it succeeded.
-	BackupFailure string `protobuf:"bytes,12,opt,name=backup_failure" json:"backup_failure,omitempty"`
+	BackupFailure string `protobuf:"bytes,12,opt,name=backup_failure,proto3" json:"backup_failure,omitempty"`
 
 	// Set if the stores have different counters and no majority agrees.
-	Differ string `protobuf:"bytes,13,opt,name=differ" json:"differ,omitempty"`
+	Differ string `protobuf:"bytes,13,opt,name=differ,proto3" json:"differ,omitempty"`
 
 	// The leader's current time (Unix ms).
-	ClockMs uint64 `protobuf:"varint,14,opt,name=clock_ms" json:"clock_ms,omitempty"`
+	ClockMs uint64 `protobuf:"varint,14,opt,name=clock_ms,proto3" json:"clock_ms,omitempty"`
 
 	// The version that all nodes of the Set support; 0 means 1.
-	ClusterVersion uint32 `protobuf:"varint,15,opt,name=cluster_version" json:"cluster_version,omitempty"`
+	ClusterVersion uint32 `protobuf:"varint,15,opt,name=cluster_version,proto3" json:"cluster_version,omitempty"`
 
 	// AllocSvrs whose lease expired and that have neither returned nor been removed.
-	Lost []*AllocStatus `protobuf:"bytes,16,rep,name=lost" json:"lost,omitempty"`
+	Lost []*AllocStatus `protobuf:"bytes,16,rep,name=lost,proto3" json:"lost,omitempty"`
 
 	// The highest recent allocation rate of one key, in numbers per second.
-	PeakRate uint64 `protobuf:"varint,20,opt,name=peak_rate" json:"peak_rate,omitempty"`
+	PeakRate uint64 `protobuf:"varint,20,opt,name=peak_rate,proto3" json:"peak_rate,omitempty"`
 
 	// The Set holds the cluster's directory.
-	Directory bool `protobuf:"varint,21,opt,name=directory" json:"directory,omitempty"`
+	Directory bool `protobuf:"varint,21,opt,name=directory,proto3" json:"directory,omitempty"`
 
 	// The spaces that are exact in this Set, with no reservation left from before a switch.
-	ExactSpaces []string `protobuf:"bytes,40,rep,name=exact_spaces" json:"exact_spaces,omitempty"`
+	ExactSpaces []string `protobuf:"bytes,40,rep,name=exact_spaces,proto3" json:"exact_spaces,omitempty"`
 
 	// How long their request IDs are kept, if memory limits shorten that time; otherwise 0.
-	ShortRequestWindowMs uint64 `protobuf:"varint,41,opt,name=short_request_window_ms" json:"short_request_window_ms,omitempty"`
+	ShortRequestWindowMs uint64 `protobuf:"varint,41,opt,name=short_request_window_ms,proto3" json:"short_request_window_ms,omitempty"`
 
 	// How long this leader has known the oldest loss whose gaps are not recorded yet; 0 if there is none.
-	UnsettledMs uint64 `protobuf:"varint,42,opt,name=unsettled_ms" json:"unsettled_ms,omitempty"`
+	UnsettledMs uint64 `protobuf:"varint,42,opt,name=unsettled_ms,proto3" json:"unsettled_ms,omitempty"`
 
 	// The epochs that such losses have ended, over all sections.
-	UnsettledEpochs uint32 `protobuf:"varint,43,opt,name=unsettled_epochs" json:"unsettled_epochs,omitempty"`
+	UnsettledEpochs uint32 `protobuf:"varint,43,opt,name=unsettled_epochs,proto3" json:"unsettled_epochs,omitempty"`
 
 	// The keys in the Set's ranges at the leader's last count. Valid only with keys_counted.
-	StoredKeys  uint64 `protobuf:"varint,60,opt,name=stored_keys" json:"stored_keys,omitempty"`
-	KeysCounted bool   `protobuf:"varint,61,opt,name=keys_counted" json:"keys_counted,omitempty"`
+	StoredKeys  uint64 `protobuf:"varint,60,opt,name=stored_keys,proto3" json:"stored_keys,omitempty"`
+	KeysCounted bool   `protobuf:"varint,61,opt,name=keys_counted,proto3" json:"keys_counted,omitempty"`
 
 	// That count for each space. For a dropped space, it has the records that are not deleted yet.
-	SpaceKeys []*SpaceKeys `protobuf:"bytes,62,rep,name=space_keys" json:"space_keys,omitempty"`
+	SpaceKeys []*SpaceKeys `protobuf:"bytes,62,rep,name=space_keys,proto3" json:"space_keys,omitempty"`
 
 	// How long ago that count began; 0 if no key can have been created since.
-	KeysAgeMs uint64 `protobuf:"varint,63,opt,name=keys_age_ms" json:"keys_age_ms,omitempty"`
+	KeysAgeMs uint64 `protobuf:"varint,63,opt,name=keys_age_ms,proto3" json:"keys_age_ms,omitempty"`
 
 	// The dropped spaces, which ranges and exact_spaces leave out.
-	DroppedSpaces []string `protobuf:"bytes,64,rep,name=dropped_spaces" json:"dropped_spaces,omitempty"`
+	DroppedSpaces []string `protobuf:"bytes,64,rep,name=dropped_spaces,proto3" json:"dropped_spaces,omitempty"`
 
 	// The Set's bootstrap ID, which changes when all of its stores start empty.
-	Founding string `protobuf:"bytes,65,opt,name=founding" json:"founding,omitempty"`
+	Founding string `protobuf:"bytes,65,opt,name=founding,proto3" json:"founding,omitempty"`
 }
 
 func (x *SetStatus) Reset() { *x = SetStatus{} }
@@ -519,8 +519,8 @@ func (x *SetStatus) GetFounding() string {
 }
 
 type SpaceKeys struct {
-	Space string `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
-	Keys  uint64 `protobuf:"varint,2,opt,name=keys" json:"keys,omitempty"`
+	Space string `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
+	Keys  uint64 `protobuf:"varint,2,opt,name=keys,proto3" json:"keys,omitempty"`
 }
 
 func (x *SpaceKeys) Reset() { *x = SpaceKeys{} }
@@ -544,26 +544,26 @@ func (x *SpaceKeys) GetKeys() uint64 {
 }
 
 type StoreStatus struct {
-	Id       string `protobuf:"bytes,1,opt,name=id" json:"id,omitempty"`
-	Addr     string `protobuf:"bytes,2,opt,name=addr" json:"addr,omitempty"`
-	RaftAddr string `protobuf:"bytes,3,opt,name=raft_addr" json:"raft_addr,omitempty"`
-	Role     string `protobuf:"bytes,4,opt,name=role" json:"role,omitempty"`
-	Applied  uint64 `protobuf:"varint,5,opt,name=applied" json:"applied,omitempty"`
+	Id       string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Addr     string `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`
+	RaftAddr string `protobuf:"bytes,3,opt,name=raft_addr,proto3" json:"raft_addr,omitempty"`
+	Role     string `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`
+	Applied  uint64 `protobuf:"varint,5,opt,name=applied,proto3" json:"applied,omitempty"`
 
 	// Milliseconds since the leader last heard from this store; 0 for the leader.
-	LastContactMs uint64 `protobuf:"varint,6,opt,name=last_contact_ms" json:"last_contact_ms,omitempty"`
-	Voter         bool   `protobuf:"varint,7,opt,name=voter" json:"voter,omitempty"`
-	Version       string `protobuf:"bytes,8,opt,name=version" json:"version,omitempty"`
+	LastContactMs uint64 `protobuf:"varint,6,opt,name=last_contact_ms,proto3" json:"last_contact_ms,omitempty"`
+	Voter         bool   `protobuf:"varint,7,opt,name=voter,proto3" json:"voter,omitempty"`
+	Version       string `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
 
 	// The Set has no leader, and the answering store could not reach this one.
-	Unreachable bool        `protobuf:"varint,9,opt,name=unreachable" json:"unreachable,omitempty"`
-	Report      *NodeReport `protobuf:"bytes,10,opt,name=report" json:"report,omitempty"`
+	Unreachable bool        `protobuf:"varint,9,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	Report      *NodeReport `protobuf:"bytes,10,opt,name=report,proto3" json:"report,omitempty"`
 
 	// As in Member.
-	Generation string `protobuf:"bytes,20,opt,name=generation" json:"generation,omitempty"`
+	Generation string `protobuf:"bytes,20,opt,name=generation,proto3" json:"generation,omitempty"`
 
 	// The leader's round trip to this store; 0 if it is unknown.
-	RoundTripUs uint64 `protobuf:"varint,90,opt,name=round_trip_us" json:"round_trip_us,omitempty"`
+	RoundTripUs uint64 `protobuf:"varint,90,opt,name=round_trip_us,proto3" json:"round_trip_us,omitempty"`
 }
 
 func (x *StoreStatus) Reset() { *x = StoreStatus{} }
@@ -657,25 +657,25 @@ func (x *StoreStatus) GetRoundTripUs() uint64 {
 }
 
 type AllocStatus struct {
-	Id        string        `protobuf:"bytes,1,opt,name=id" json:"id,omitempty"`
-	Addr      string        `protobuf:"bytes,2,opt,name=addr" json:"addr,omitempty"`
-	State     string        `protobuf:"bytes,3,opt,name=state" json:"state,omitempty"`
-	Sections  uint32        `protobuf:"varint,4,opt,name=sections" json:"sections,omitempty"`
-	Keys      uint64        `protobuf:"varint,5,opt,name=keys" json:"keys,omitempty"`
-	Rate      float64       `protobuf:"fixed64,6,opt,name=rate" json:"rate,omitempty"`
-	LeaseMs   int64         `protobuf:"varint,7,opt,name=lease_ms" json:"lease_ms,omitempty"`
-	Session   uint64        `protobuf:"varint,8,opt,name=session" json:"session,omitempty"`
-	RedisAddr string        `protobuf:"bytes,9,opt,name=redis_addr" json:"redis_addr,omitempty"`
-	HttpAddr  string        `protobuf:"bytes,10,opt,name=http_addr" json:"http_addr,omitempty"`
-	Version   string        `protobuf:"bytes,11,opt,name=version" json:"version,omitempty"`
-	Steps     []*SpaceSteps `protobuf:"bytes,12,rep,name=steps" json:"steps,omitempty"`
+	Id        string        `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Addr      string        `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`
+	State     string        `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
+	Sections  uint32        `protobuf:"varint,4,opt,name=sections,proto3" json:"sections,omitempty"`
+	Keys      uint64        `protobuf:"varint,5,opt,name=keys,proto3" json:"keys,omitempty"`
+	Rate      float64       `protobuf:"fixed64,6,opt,name=rate,proto3" json:"rate,omitempty"`
+	LeaseMs   int64         `protobuf:"varint,7,opt,name=lease_ms,proto3" json:"lease_ms,omitempty"`
+	Session   uint64        `protobuf:"varint,8,opt,name=session,proto3" json:"session,omitempty"`
+	RedisAddr string        `protobuf:"bytes,9,opt,name=redis_addr,proto3" json:"redis_addr,omitempty"`
+	HttpAddr  string        `protobuf:"bytes,10,opt,name=http_addr,proto3" json:"http_addr,omitempty"`
+	Version   string        `protobuf:"bytes,11,opt,name=version,proto3" json:"version,omitempty"`
+	Steps     []*SpaceSteps `protobuf:"bytes,12,rep,name=steps,proto3" json:"steps,omitempty"`
 
 	// The latency of its batches, as in Heartbeat.
-	StoreMs float64     `protobuf:"fixed64,13,opt,name=store_ms" json:"store_ms,omitempty"`
-	Report  *NodeReport `protobuf:"bytes,14,opt,name=report" json:"report,omitempty"`
+	StoreMs float64     `protobuf:"fixed64,13,opt,name=store_ms,proto3" json:"store_ms,omitempty"`
+	Report  *NodeReport `protobuf:"bytes,14,opt,name=report,proto3" json:"report,omitempty"`
 
 	// Why the leader cannot reach it at addr; empty if it can.
-	Unreachable string `protobuf:"bytes,50,opt,name=unreachable" json:"unreachable,omitempty"`
+	Unreachable string `protobuf:"bytes,50,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
 }
 
 func (x *AllocStatus) Reset() { *x = AllocStatus{} }
@@ -790,10 +790,10 @@ func (x *AllocStatus) GetUnreachable() string {
 }
 
 type DrainRequest struct {
-	Node string `protobuf:"bytes,1,opt,name=node" json:"node,omitempty"`
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 
 	// Undrain only: remove a lost AllocSvr from the Set's records. Needs cluster version 2.
-	Remove bool `protobuf:"varint,2,opt,name=remove" json:"remove,omitempty"`
+	Remove bool `protobuf:"varint,2,opt,name=remove,proto3" json:"remove,omitempty"`
 }
 
 func (x *DrainRequest) Reset() { *x = DrainRequest{} }
@@ -817,13 +817,13 @@ func (x *DrainRequest) GetRemove() bool {
 }
 
 type DrainProgress struct {
-	Refusal   *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Node      string   `protobuf:"bytes,2,opt,name=node" json:"node,omitempty"`
-	Moved     uint32   `protobuf:"varint,3,opt,name=moved" json:"moved,omitempty"`
-	Remaining uint32   `protobuf:"varint,4,opt,name=remaining" json:"remaining,omitempty"`
-	Done      bool     `protobuf:"varint,5,opt,name=done" json:"done,omitempty"`
-	Ms        uint64   `protobuf:"varint,6,opt,name=ms" json:"ms,omitempty"`
-	Lost      uint64   `protobuf:"varint,7,opt,name=lost" json:"lost,omitempty"`
+	Refusal   *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Node      string   `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	Moved     uint32   `protobuf:"varint,3,opt,name=moved,proto3" json:"moved,omitempty"`
+	Remaining uint32   `protobuf:"varint,4,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	Done      bool     `protobuf:"varint,5,opt,name=done,proto3" json:"done,omitempty"`
+	Ms        uint64   `protobuf:"varint,6,opt,name=ms,proto3" json:"ms,omitempty"`
+	Lost      uint64   `protobuf:"varint,7,opt,name=lost,proto3" json:"lost,omitempty"`
 }
 
 func (x *DrainProgress) Reset() { *x = DrainProgress{} }
@@ -882,7 +882,7 @@ func (x *DrainProgress) GetLost() uint64 {
 }
 
 type UndrainReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 }
 
 func (x *UndrainReply) Reset() { *x = UndrainReply{} }
@@ -899,10 +899,10 @@ func (x *UndrainReply) GetRefusal() *Refusal {
 }
 
 type RebalanceRequest struct {
-	DryRun bool `protobuf:"varint,1,opt,name=dry_run" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,1,opt,name=dry_run,proto3" json:"dry_run,omitempty"`
 
 	// From a stopping store that the quorum needs: leave all sections unowned for a moment.
-	ReleaseAll bool `protobuf:"varint,2,opt,name=release_all" json:"release_all,omitempty"`
+	ReleaseAll bool `protobuf:"varint,2,opt,name=release_all,proto3" json:"release_all,omitempty"`
 }
 
 func (x *RebalanceRequest) Reset() { *x = RebalanceRequest{} }
@@ -926,15 +926,15 @@ func (x *RebalanceRequest) GetReleaseAll() bool {
 }
 
 type RebalanceReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Moves   uint32   `protobuf:"varint,2,opt,name=moves" json:"moves,omitempty"`
-	Plan    []string `protobuf:"bytes,3,rep,name=plan" json:"plan,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Moves   uint32   `protobuf:"varint,2,opt,name=moves,proto3" json:"moves,omitempty"`
+	Plan    []string `protobuf:"bytes,3,rep,name=plan,proto3" json:"plan,omitempty"`
 
 	// Sections that were already moving; moves does not count them.
-	Moving uint32 `protobuf:"varint,4,opt,name=moving" json:"moving,omitempty"`
+	Moving uint32 `protobuf:"varint,4,opt,name=moving,proto3" json:"moving,omitempty"`
 
 	// For release_all: some sections still have owners, so ask again.
-	Releasing bool `protobuf:"varint,5,opt,name=releasing" json:"releasing,omitempty"`
+	Releasing bool `protobuf:"varint,5,opt,name=releasing,proto3" json:"releasing,omitempty"`
 }
 
 func (x *RebalanceReply) Reset() { *x = RebalanceReply{} }
@@ -979,9 +979,9 @@ func (x *RebalanceReply) GetReleasing() bool {
 }
 
 type AddStoreRequest struct {
-	Id       string `protobuf:"bytes,1,opt,name=id" json:"id,omitempty"`
-	RaftAddr string `protobuf:"bytes,2,opt,name=raft_addr" json:"raft_addr,omitempty"`
-	Addr     string `protobuf:"bytes,3,opt,name=addr" json:"addr,omitempty"`
+	Id       string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	RaftAddr string `protobuf:"bytes,2,opt,name=raft_addr,proto3" json:"raft_addr,omitempty"`
+	Addr     string `protobuf:"bytes,3,opt,name=addr,proto3" json:"addr,omitempty"`
 }
 
 func (x *AddStoreRequest) Reset() { *x = AddStoreRequest{} }
@@ -1012,7 +1012,7 @@ func (x *AddStoreRequest) GetAddr() string {
 }
 
 type RemoveStoreRequest struct {
-	Id string `protobuf:"bytes,1,opt,name=id" json:"id,omitempty"`
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 }
 
 func (x *RemoveStoreRequest) Reset() { *x = RemoveStoreRequest{} }
@@ -1030,10 +1030,10 @@ func (x *RemoveStoreRequest) GetId() string {
 
 type BackupRequest struct {
 	// The caller does not keep the data, so it does not count as a backup of the Set.
-	Transient bool `protobuf:"varint,1,opt,name=transient" json:"transient,omitempty"`
+	Transient bool `protobuf:"varint,1,opt,name=transient,proto3" json:"transient,omitempty"`
 
 	// The highest cluster version that the caller can read. The call is refused below the Set's.
-	MaxVersion uint32 `protobuf:"varint,2,opt,name=max_version" json:"max_version,omitempty"`
+	MaxVersion uint32 `protobuf:"varint,2,opt,name=max_version,proto3" json:"max_version,omitempty"`
 }
 
 func (x *BackupRequest) Reset() { *x = BackupRequest{} }
@@ -1057,11 +1057,11 @@ func (x *BackupRequest) GetMaxVersion() uint32 {
 }
 
 type BackupChunk struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Data    []byte   `protobuf:"bytes,2,opt,name=data" json:"data,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Data    []byte   `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
 
 	// Set in the last chunk. A stream that ends without it is incomplete.
-	Done bool `protobuf:"varint,3,opt,name=done" json:"done,omitempty"`
+	Done bool `protobuf:"varint,3,opt,name=done,proto3" json:"done,omitempty"`
 }
 
 func (x *BackupChunk) Reset() { *x = BackupChunk{} }
@@ -1092,7 +1092,7 @@ func (x *BackupChunk) GetDone() bool {
 }
 
 type CloseSetRequest struct {
-	Reason string `protobuf:"bytes,1,opt,name=reason" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 }
 
 func (x *CloseSetRequest) Reset() { *x = CloseSetRequest{} }
@@ -1109,7 +1109,7 @@ func (x *CloseSetRequest) GetReason() string {
 }
 
 type CloseSetReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 }
 
 func (x *CloseSetReply) Reset() { *x = CloseSetReply{} }
@@ -1127,14 +1127,14 @@ func (x *CloseSetReply) GetRefusal() *Refusal {
 
 type ReopenSetRequest struct {
 	// The restore margin, which is added to every counter.
-	Margin uint64 `protobuf:"varint,1,opt,name=margin" json:"margin,omitempty"`
+	Margin uint64 `protobuf:"varint,1,opt,name=margin,proto3" json:"margin,omitempty"`
 
 	// The margin is a default, which the leader increases if surviving AllocSvrs saw more growth.
-	Estimated bool            `protobuf:"varint,2,opt,name=estimated" json:"estimated,omitempty"`
-	Details   *RestoreDetails `protobuf:"bytes,3,opt,name=details" json:"details,omitempty"`
+	Estimated bool            `protobuf:"varint,2,opt,name=estimated,proto3" json:"estimated,omitempty"`
+	Details   *RestoreDetails `protobuf:"bytes,3,opt,name=details,proto3" json:"details,omitempty"`
 
 	// Open a first Set that was bootstrapped closed and has no counters as a new cluster. The margin is 0.
-	NewCluster bool `protobuf:"varint,4,opt,name=new_cluster" json:"new_cluster,omitempty"`
+	NewCluster bool `protobuf:"varint,4,opt,name=new_cluster,proto3" json:"new_cluster,omitempty"`
 }
 
 func (x *ReopenSetRequest) Reset() { *x = ReopenSetRequest{} }
@@ -1174,18 +1174,18 @@ func (x *ReopenSetRequest) GetNewCluster() bool {
 // RestoreDetails is a message of its own so that ReopenSetRequest stays comparable in Go.
 type RestoreDetails struct {
 	// The times of this restore and of those in the backup (Unix ms); empty means now.
-	RestoresMs []int64 `protobuf:"varint,1,rep,packed,name=restores_ms" json:"restores_ms,omitempty"`
+	RestoresMs []int64 `protobuf:"varint,1,rep,packed,name=restores_ms,proto3" json:"restores_ms,omitempty"`
 
 	// Directory Set only: the backup's encoded users and cutover, and its cluster ID.
-	Users          []byte `protobuf:"bytes,2,opt,name=users" json:"users,omitempty"`
-	UsersClusterId string `protobuf:"bytes,3,opt,name=users_cluster_id" json:"users_cluster_id,omitempty"`
+	Users          []byte `protobuf:"bytes,2,opt,name=users,proto3" json:"users,omitempty"`
+	UsersClusterId string `protobuf:"bytes,3,opt,name=users_cluster_id,proto3" json:"users_cluster_id,omitempty"`
 
 	// The IDs of the clusters that this one replaces, each with the time of its restore (Unix ms).
-	Ancestors map[string]int64 `protobuf:"bytes,4,rep,name=ancestors" json:"ancestors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Ancestors map[string]int64 `protobuf:"bytes,4,rep,name=ancestors,proto3" json:"ancestors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 
 	// The IDs of the spaces that get no margin, because the restore has set their true last numbers.
 	// It needs a Set that was bootstrapped closed.
-	ExemptSpaces []uint32 `protobuf:"varint,5,rep,packed,name=exempt_spaces" json:"exempt_spaces,omitempty"`
+	ExemptSpaces []uint32 `protobuf:"varint,5,rep,packed,name=exempt_spaces,proto3" json:"exempt_spaces,omitempty"`
 }
 
 func (x *RestoreDetails) Reset() { *x = RestoreDetails{} }
@@ -1230,17 +1230,17 @@ func (x *RestoreDetails) GetExemptSpaces() []uint32 {
 }
 
 type ReopenSetReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 
 	// The total added to the counters, including the margins of earlier reopenings.
-	Raised uint64 `protobuf:"varint,2,opt,name=raised" json:"raised,omitempty"`
+	Raised uint64 `protobuf:"varint,2,opt,name=raised,proto3" json:"raised,omitempty"`
 
 	// The margin that was applied.
-	Margin uint64 `protobuf:"varint,3,opt,name=margin" json:"margin,omitempty"`
+	Margin uint64 `protobuf:"varint,3,opt,name=margin,proto3" json:"margin,omitempty"`
 
 	// How far a counter may have been ahead of the stores, according to surviving AllocSvrs.
-	WitnessedGrowth uint64 `protobuf:"varint,4,opt,name=witnessed_growth" json:"witnessed_growth,omitempty"`
-	UsersRestored   bool   `protobuf:"varint,5,opt,name=users_restored" json:"users_restored,omitempty"`
+	WitnessedGrowth uint64 `protobuf:"varint,4,opt,name=witnessed_growth,proto3" json:"witnessed_growth,omitempty"`
+	UsersRestored   bool   `protobuf:"varint,5,opt,name=users_restored,proto3" json:"users_restored,omitempty"`
 }
 
 func (x *ReopenSetReply) Reset() { *x = ReopenSetReply{} }
@@ -1286,7 +1286,7 @@ func (x *ReopenSetReply) GetUsersRestored() bool {
 
 type SetLeaseRequest struct {
 	// The new lease duration; 0 only reads the current one.
-	TtlMs uint32 `protobuf:"varint,1,opt,name=ttl_ms" json:"ttl_ms,omitempty"`
+	TtlMs uint32 `protobuf:"varint,1,opt,name=ttl_ms,proto3" json:"ttl_ms,omitempty"`
 }
 
 func (x *SetLeaseRequest) Reset() { *x = SetLeaseRequest{} }
@@ -1303,11 +1303,11 @@ func (x *SetLeaseRequest) GetTtlMs() uint32 {
 }
 
 type SetLeaseReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	TtlMs   uint32   `protobuf:"varint,2,opt,name=ttl_ms" json:"ttl_ms,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	TtlMs   uint32   `protobuf:"varint,2,opt,name=ttl_ms,proto3" json:"ttl_ms,omitempty"`
 
 	// The longest lease that may still be outstanding.
-	LongestMs uint32 `protobuf:"varint,3,opt,name=longest_ms" json:"longest_ms,omitempty"`
+	LongestMs uint32 `protobuf:"varint,3,opt,name=longest_ms,proto3" json:"longest_ms,omitempty"`
 }
 
 func (x *SetLeaseReply) Reset() { *x = SetLeaseReply{} }
@@ -1338,7 +1338,7 @@ func (x *SetLeaseReply) GetLongestMs() uint32 {
 }
 
 type RestartRequest struct {
-	Node string `protobuf:"bytes,1,opt,name=node" json:"node,omitempty"`
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 }
 
 func (x *RestartRequest) Reset() { *x = RestartRequest{} }
@@ -1356,17 +1356,17 @@ func (x *RestartRequest) GetNode() string {
 
 type RestartReply struct {
 	// If set, the old process keeps running.
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 
 	// How long the node did not serve.
-	Ms uint64 `protobuf:"varint,2,opt,name=ms" json:"ms,omitempty"`
+	Ms uint64 `protobuf:"varint,2,opt,name=ms,proto3" json:"ms,omitempty"`
 
 	// The sections that moved to other nodes, and how many of those were not released cleanly.
-	Moved uint32 `protobuf:"varint,3,opt,name=moved" json:"moved,omitempty"`
-	Lost  uint32 `protobuf:"varint,4,opt,name=lost" json:"lost,omitempty"`
+	Moved uint32 `protobuf:"varint,3,opt,name=moved,proto3" json:"moved,omitempty"`
+	Lost  uint32 `protobuf:"varint,4,opt,name=lost,proto3" json:"lost,omitempty"`
 
 	// The version of the new process.
-	Version string `protobuf:"bytes,5,opt,name=version" json:"version,omitempty"`
+	Version string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 }
 
 func (x *RestartReply) Reset() { *x = RestartReply{} }
@@ -1411,8 +1411,8 @@ func (x *RestartReply) GetVersion() string {
 }
 
 type StoreChangeReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Members []string `protobuf:"bytes,2,rep,name=members" json:"members,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Members []string `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
 }
 
 func (x *StoreChangeReply) Reset() { *x = StoreChangeReply{} }

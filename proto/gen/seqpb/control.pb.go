@@ -5,11 +5,11 @@ package seqpb
 import (
 	"context"
 
-	"github.com/cloudwego/prutal"
+	prutal "github.com/cloudwego/prutal"
 )
 
 type MoveLeaderRequest struct {
-	Store string `protobuf:"bytes,1,opt,name=store" json:"store,omitempty"`
+	Store string `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
 }
 
 func (x *MoveLeaderRequest) Reset() { *x = MoveLeaderRequest{} }
@@ -26,7 +26,7 @@ func (x *MoveLeaderRequest) GetStore() string {
 }
 
 type MoveLeaderReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 }
 
 func (x *MoveLeaderReply) Reset() { *x = MoveLeaderReply{} }
@@ -52,17 +52,17 @@ func (x *TopRequest) Marshal(in []byte) ([]byte, error) { return prutal.MarshalA
 func (x *TopRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
 
 type TopReply struct {
-	Refusal *Refusal    `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Entries []*TopEntry `protobuf:"bytes,2,rep,name=entries" json:"entries,omitempty"`
+	Refusal *Refusal    `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Entries []*TopEntry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
 
 	// Every space that a request of the same period has named, and generator_spaces. Unlike entries, it is not a sample.
-	UsedSpaces []string `protobuf:"bytes,3,rep,name=used_spaces" json:"used_spaces,omitempty"`
+	UsedSpaces []string `protobuf:"bytes,3,rep,name=used_spaces,proto3" json:"used_spaces,omitempty"`
 
 	// It is absent if the node keeps no slow log.
-	Slow *SlowLog `protobuf:"bytes,4,opt,name=slow" json:"slow,omitempty"`
+	Slow *SlowLog `protobuf:"bytes,4,opt,name=slow,proto3" json:"slow,omitempty"`
 
 	// Every space in which an ID generator has counted within the last day.
-	GeneratorSpaces []string `protobuf:"bytes,5,rep,name=generator_spaces" json:"generator_spaces,omitempty"`
+	GeneratorSpaces []string `protobuf:"bytes,5,rep,name=generator_spaces,proto3" json:"generator_spaces,omitempty"`
 }
 
 func (x *TopReply) Reset() { *x = TopReply{} }
@@ -108,10 +108,10 @@ func (x *TopReply) GetGeneratorSpaces() []string {
 
 // SlowLog has one AllocSvr's latest slow requests and pauses, oldest first.
 type SlowLog struct {
-	Entries []*SlowEntry `protobuf:"bytes,1,rep,name=entries" json:"entries,omitempty"`
+	Entries []*SlowEntry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
 
 	// How many the node has dropped for slower ones since it started.
-	Omitted uint64 `protobuf:"varint,2,opt,name=omitted" json:"omitted,omitempty"`
+	Omitted uint64 `protobuf:"varint,2,opt,name=omitted,proto3" json:"omitted,omitempty"`
 }
 
 func (x *SlowLog) Reset() { *x = SlowLog{} }
@@ -137,19 +137,19 @@ func (x *SlowLog) GetOmitted() uint64 {
 // SlowEntry is a slow request or, without an operation, a pause of the process.
 type SlowEntry struct {
 	// When it ended, in Unix ms.
-	EndMs     int64  `protobuf:"varint,1,opt,name=end_ms" json:"end_ms,omitempty"`
-	Protocol  string `protobuf:"bytes,2,opt,name=protocol" json:"protocol,omitempty"`
-	Operation string `protobuf:"bytes,3,opt,name=operation" json:"operation,omitempty"`
-	User      string `protobuf:"bytes,4,opt,name=user" json:"user,omitempty"`
-	Space     string `protobuf:"bytes,5,opt,name=space" json:"space,omitempty"`
-	Keys      uint64 `protobuf:"varint,6,opt,name=keys" json:"keys,omitempty"`
+	EndMs     int64  `protobuf:"varint,1,opt,name=end_ms,proto3" json:"end_ms,omitempty"`
+	Protocol  string `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	Operation string `protobuf:"bytes,3,opt,name=operation,proto3" json:"operation,omitempty"`
+	User      string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
+	Space     string `protobuf:"bytes,5,opt,name=space,proto3" json:"space,omitempty"`
+	Keys      uint64 `protobuf:"varint,6,opt,name=keys,proto3" json:"keys,omitempty"`
 
 	// "ok", or the code of the first failure.
-	Result string `protobuf:"bytes,7,opt,name=result" json:"result,omitempty"`
+	Result string `protobuf:"bytes,7,opt,name=result,proto3" json:"result,omitempty"`
 
 	// The cause that took the most time, and the microseconds of each cause.
-	Cause  string            `protobuf:"bytes,8,opt,name=cause" json:"cause,omitempty"`
-	Micros map[string]uint64 `protobuf:"bytes,9,rep,name=micros" json:"micros,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Cause  string            `protobuf:"bytes,8,opt,name=cause,proto3" json:"cause,omitempty"`
+	Micros map[string]uint64 `protobuf:"bytes,9,rep,name=micros,proto3" json:"micros,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 }
 
 func (x *SlowEntry) Reset() { *x = SlowEntry{} }
@@ -222,7 +222,7 @@ func (x *SlowEntry) GetMicros() map[string]uint64 {
 }
 
 type RecordEventRequest struct {
-	Event *Event `protobuf:"bytes,1,opt,name=event" json:"event,omitempty"`
+	Event *Event `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"`
 }
 
 func (x *RecordEventRequest) Reset() { *x = RecordEventRequest{} }
@@ -239,7 +239,7 @@ func (x *RecordEventRequest) GetEvent() *Event {
 }
 
 type RecordEventReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 }
 
 func (x *RecordEventReply) Reset() { *x = RecordEventReply{} }
@@ -257,14 +257,14 @@ func (x *RecordEventReply) GetRefusal() *Refusal {
 
 type SpaceSetRequest struct {
 	// The space's name, and the new value of the setting.
-	Space *Space `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
+	Space *Space `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
 
 	// "exact", "max_jump", "workers" or "dropped". The second and third need cluster version 6. The last
 	// needs version 9, and an exact space that lies wholly in the first Set. It cannot be undone.
-	Setting string `protobuf:"bytes,2,opt,name=setting" json:"setting,omitempty"`
+	Setting string `protobuf:"bytes,2,opt,name=setting,proto3" json:"setting,omitempty"`
 
 	// With "dropped": change nothing, and refuse only for what a switch and a migration would not solve.
-	CheckOnly bool `protobuf:"varint,3,opt,name=check_only" json:"check_only,omitempty"`
+	CheckOnly bool `protobuf:"varint,3,opt,name=check_only,proto3" json:"check_only,omitempty"`
 }
 
 func (x *SpaceSetRequest) Reset() { *x = SpaceSetRequest{} }
@@ -295,8 +295,8 @@ func (x *SpaceSetRequest) GetCheckOnly() bool {
 }
 
 type SpaceSetReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Space   *Space   `protobuf:"bytes,2,opt,name=space" json:"space,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Space   *Space   `protobuf:"bytes,2,opt,name=space,proto3" json:"space,omitempty"`
 }
 
 func (x *SpaceSetReply) Reset() { *x = SpaceSetReply{} }

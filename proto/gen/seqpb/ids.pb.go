@@ -5,30 +5,30 @@ package seqpb
 import (
 	"context"
 
-	"github.com/cloudwego/prutal"
+	prutal "github.com/cloudwego/prutal"
 )
 
 type NewIdsRequest struct {
 	// snowflake, segment, timeslot, session, uuid4 or uuid7.
-	Kind string `protobuf:"bytes,1,opt,name=kind" json:"kind,omitempty"`
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 
 	// How many: 1 to 10000.
-	Count uint32 `protobuf:"varint,2,opt,name=count" json:"count,omitempty"`
+	Count uint32 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 
 	// The space of names that holds the generator's counters; empty: conv.
-	Space string `protobuf:"bytes,3,opt,name=space" json:"space,omitempty"`
+	Space string `protobuf:"bytes,3,opt,name=space,proto3" json:"space,omitempty"`
 
 	// Time of the message for timeslot, like 2026-09-15T10:00:00+08:00; empty: now.
-	Time string `protobuf:"bytes,4,opt,name=time" json:"time,omitempty"`
+	Time string `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"`
 
 	// Conversation of the message for session.
-	Conversation string `protobuf:"bytes,5,opt,name=conversation" json:"conversation,omitempty"`
+	Conversation string `protobuf:"bytes,5,opt,name=conversation,proto3" json:"conversation,omitempty"`
 
 	// Name of the generator, up to 64 bytes; empty: default.
-	Name string `protobuf:"bytes,6,opt,name=name" json:"name,omitempty"`
+	Name string `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
 
 	// For segment: the IDs are greater than this, at most 2^62. The counter is advanced if necessary.
-	Above uint64 `protobuf:"varint,7,opt,name=above" json:"above,omitempty"`
+	Above uint64 `protobuf:"varint,7,opt,name=above,proto3" json:"above,omitempty"`
 }
 
 func (x *NewIdsRequest) Reset() { *x = NewIdsRequest{} }
@@ -87,7 +87,7 @@ func (x *NewIdsRequest) GetAbove() uint64 {
 }
 
 type NewIdsReply struct {
-	Ids []*Id `protobuf:"bytes,1,rep,name=ids" json:"ids,omitempty"`
+	Ids []*Id `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
 }
 
 func (x *NewIdsReply) Reset() { *x = NewIdsReply{} }
@@ -104,8 +104,8 @@ func (x *NewIdsReply) GetIds() []*Id {
 }
 
 type ParseIdRequest struct {
-	Kind string `protobuf:"bytes,1,opt,name=kind" json:"kind,omitempty"`
-	Id   string `protobuf:"bytes,2,opt,name=id" json:"id,omitempty"`
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Id   string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 }
 
 func (x *ParseIdRequest) Reset() { *x = ParseIdRequest{} }
@@ -130,16 +130,16 @@ func (x *ParseIdRequest) GetId() string {
 
 // Id is an ID with the fields that apply to its kind.
 type Id struct {
-	Kind string `protobuf:"bytes,1,opt,name=kind" json:"kind,omitempty"`
-	Id   string `protobuf:"bytes,2,opt,name=id" json:"id,omitempty"`
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Id   string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 
 	// When the ID was generated; for timeslot, the message's second.
-	Time             string  `protobuf:"bytes,3,opt,name=time" json:"time,omitempty"`
-	Worker           *uint32 `protobuf:"varint,4,opt,name=worker" json:"worker,omitempty"`
-	Node             *uint32 `protobuf:"varint,5,opt,name=node" json:"node,omitempty"`
-	Sequence         *uint32 `protobuf:"varint,6,opt,name=sequence" json:"sequence,omitempty"`
-	ConversationType *uint32 `protobuf:"varint,7,opt,name=conversation_type" json:"conversation_type,omitempty"`
-	Conversation     *uint32 `protobuf:"varint,8,opt,name=conversation" json:"conversation,omitempty"`
+	Time             string  `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
+	Worker           *uint32 `protobuf:"varint,4,opt,name=worker,proto3,oneof" json:"worker,omitempty"`
+	Node             *uint32 `protobuf:"varint,5,opt,name=node,proto3,oneof" json:"node,omitempty"`
+	Sequence         *uint32 `protobuf:"varint,6,opt,name=sequence,proto3,oneof" json:"sequence,omitempty"`
+	ConversationType *uint32 `protobuf:"varint,7,opt,name=conversation_type,proto3,oneof" json:"conversation_type,omitempty"`
+	Conversation     *uint32 `protobuf:"varint,8,opt,name=conversation,proto3,oneof" json:"conversation,omitempty"`
 }
 
 func (x *Id) Reset() { *x = Id{} }

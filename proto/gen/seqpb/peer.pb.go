@@ -5,19 +5,19 @@ package seqpb
 import (
 	"context"
 
-	"github.com/cloudwego/prutal"
+	prutal "github.com/cloudwego/prutal"
 )
 
 type TakeWindowRequest struct {
-	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
 
 	// The sessions of the previous owner, which has closed the sections, and of the next owner.
-	FromSession uint64        `protobuf:"varint,2,opt,name=from_session" json:"from_session,omitempty"`
-	ToSession   uint64        `protobuf:"varint,3,opt,name=to_session" json:"to_session,omitempty"`
-	Parts       []*WindowPart `protobuf:"bytes,4,rep,name=parts" json:"parts,omitempty"`
+	FromSession uint64        `protobuf:"varint,2,opt,name=from_session,proto3" json:"from_session,omitempty"`
+	ToSession   uint64        `protobuf:"varint,3,opt,name=to_session,proto3" json:"to_session,omitempty"`
+	Parts       []*WindowPart `protobuf:"bytes,4,rep,name=parts,proto3" json:"parts,omitempty"`
 
 	// The Set's bootstrap ID.
-	Founding string `protobuf:"bytes,5,opt,name=founding" json:"founding,omitempty"`
+	Founding string `protobuf:"bytes,5,opt,name=founding,proto3" json:"founding,omitempty"`
 }
 
 func (x *TakeWindowRequest) Reset() { *x = TakeWindowRequest{} }
@@ -63,27 +63,27 @@ func (x *TakeWindowRequest) GetFounding() string {
 
 // WindowPart is a section's deduplication cache, or one part of it.
 type WindowPart struct {
-	Section uint32 `protobuf:"varint,1,opt,name=section" json:"section,omitempty"`
+	Section uint32 `protobuf:"varint,1,opt,name=section,proto3" json:"section,omitempty"`
 
 	// The epoch that the section gets at the next owner.
-	Epoch uint64 `protobuf:"varint,2,opt,name=epoch" json:"epoch,omitempty"`
+	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 
 	// From 0 to parts - 1. A cache is used only if all its parts arrive.
-	Part  uint32 `protobuf:"varint,3,opt,name=part" json:"part,omitempty"`
-	Parts uint32 `protobuf:"varint,4,opt,name=parts" json:"parts,omitempty"`
+	Part  uint32 `protobuf:"varint,3,opt,name=part,proto3" json:"part,omitempty"`
+	Parts uint32 `protobuf:"varint,4,opt,name=parts,proto3" json:"parts,omitempty"`
 
 	// When the cache was exported (Unix ms). All parts of one export have the same time,
 	// and a later export replaces an earlier one.
-	TakenMs uint64 `protobuf:"varint,5,opt,name=taken_ms" json:"taken_ms,omitempty"`
+	TakenMs uint64 `protobuf:"varint,5,opt,name=taken_ms,proto3" json:"taken_ms,omitempty"`
 
 	// In the encoding of allocsvr/requestid.
-	Window []byte `protobuf:"bytes,6,opt,name=window" json:"window,omitempty"`
+	Window []byte `protobuf:"bytes,6,opt,name=window,proto3" json:"window,omitempty"`
 
 	// From the directive that revoked the section.
-	Permit []byte `protobuf:"bytes,8,opt,name=permit" json:"permit,omitempty"`
+	Permit []byte `protobuf:"bytes,8,opt,name=permit,proto3" json:"permit,omitempty"`
 
 	// CRC-32C of all of the above and of the request's other fields.
-	Checksum uint32 `protobuf:"fixed32,7,opt,name=checksum" json:"checksum,omitempty"`
+	Checksum uint32 `protobuf:"fixed32,7,opt,name=checksum,proto3" json:"checksum,omitempty"`
 }
 
 func (x *WindowPart) Reset() { *x = WindowPart{} }
@@ -150,7 +150,7 @@ func (x *WindowPart) GetChecksum() uint32 {
 
 type TakeWindowReply struct {
 	// If set, the receiver discarded the whole request.
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 }
 
 func (x *TakeWindowReply) Reset() { *x = TakeWindowReply{} }
@@ -168,10 +168,10 @@ func (x *TakeWindowReply) GetRefusal() *Refusal {
 
 type SuccessorReply struct {
 	// If set, the restart was refused and the old process keeps running.
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 
 	// The new binary cannot resume the arena, so the node releases all sections first.
-	HandsBack bool `protobuf:"varint,2,opt,name=hands_back" json:"hands_back,omitempty"`
+	HandsBack bool `protobuf:"varint,2,opt,name=hands_back,proto3" json:"hands_back,omitempty"`
 }
 
 func (x *SuccessorReply) Reset() { *x = SuccessorReply{} }

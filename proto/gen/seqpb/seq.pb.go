@@ -4,9 +4,9 @@ package seqpb
 
 import (
 	"context"
-	"strconv"
+	strconv "strconv"
 
-	"github.com/cloudwego/prutal"
+	prutal "github.com/cloudwego/prutal"
 )
 
 type Code int32
@@ -72,38 +72,38 @@ func (x Code) String() string {
 // names is set, by the kind of the space.
 type AllocRequest struct {
 	// Empty means uid, in every request of this service.
-	Space string   `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
-	Uids  []uint64 `protobuf:"varint,2,rep,packed,name=uids" json:"uids,omitempty"`
-	Names []string `protobuf:"bytes,3,rep,name=names" json:"names,omitempty"`
+	Space string   `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
+	Uids  []uint64 `protobuf:"varint,2,rep,packed,name=uids,proto3" json:"uids,omitempty"`
+	Names []string `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`
 
 	// How many consecutive numbers for each key: empty means one each, else one
 	// entry per key, each in [1, max_n].
-	Counts []uint32 `protobuf:"varint,4,rep,packed,name=counts" json:"counts,omitempty"`
+	Counts []uint32 `protobuf:"varint,4,rep,packed,name=counts,proto3" json:"counts,omitempty"`
 
 	// Request IDs for deduplication: empty, or one entry per key, of 0 or 16 bytes.
 	// An all-zero ID is rejected. An ID is scoped to its key: repeating it with another
 	// count is refused, and several keys may share one.
-	RequestIds [][]byte `protobuf:"bytes,5,rep,name=request_ids" json:"request_ids,omitempty"`
+	RequestIds [][]byte `protobuf:"bytes,5,rep,name=request_ids,proto3" json:"request_ids,omitempty"`
 
 	// The versions of the caller's routing table for the Set of the node it
 	// calls. A reply carries a delta when the caller is behind.
-	MapVersion uint64 `protobuf:"varint,6,opt,name=map_version" json:"map_version,omitempty"`
-	SetVersion uint64 `protobuf:"varint,7,opt,name=set_version" json:"set_version,omitempty"`
+	MapVersion uint64 `protobuf:"varint,6,opt,name=map_version,proto3" json:"map_version,omitempty"`
+	SetVersion uint64 `protobuf:"varint,7,opt,name=set_version,proto3" json:"set_version,omitempty"`
 
 	// How long the caller will wait, so that the server issues no number after the
 	// caller has given up. 0 selects the server's limit.
-	TimeoutMs uint32 `protobuf:"varint,8,opt,name=timeout_ms" json:"timeout_ms,omitempty"`
+	TimeoutMs uint32 `protobuf:"varint,8,opt,name=timeout_ms,proto3" json:"timeout_ms,omitempty"`
 
 	// For keys of independent callers: once some have their numbers, do not wait for the
 	// reservations of the others. Those fail with CODE_BUSY and Failure.reserving.
-	Partial bool `protobuf:"varint,9,opt,name=partial" json:"partial,omitempty"`
+	Partial bool `protobuf:"varint,9,opt,name=partial,proto3" json:"partial,omitempty"`
 
 	// Frames only: answer each key as soon as it is ready, in several replies; see AllocReply.index.
-	Incremental bool `protobuf:"varint,10,opt,name=incremental" json:"incremental,omitempty"`
+	Incremental bool `protobuf:"varint,10,opt,name=incremental,proto3" json:"incremental,omitempty"`
 
 	// The positions of request IDs that were made up after their space became exact. No
 	// AllocSvr can have cached them, so any node serves them during the switch. Optional.
-	FreshIds []uint32 `protobuf:"varint,11,rep,packed,name=fresh_ids" json:"fresh_ids,omitempty"`
+	FreshIds []uint32 `protobuf:"varint,11,rep,packed,name=fresh_ids,proto3" json:"fresh_ids,omitempty"`
 }
 
 func (x *AllocRequest) Reset() { *x = AllocRequest{} }
@@ -194,37 +194,37 @@ type AllocReply struct {
 	// The first of the key's numbers; 0 where the key is listed in failures.
 	// The previous number is first-1. It may never have been issued if the key
 	// is listed in discontinuities.
-	First           []uint64         `protobuf:"varint,1,rep,packed,name=first" json:"first,omitempty"`
-	Discontinuities []*Discontinuity `protobuf:"bytes,2,rep,name=discontinuities" json:"discontinuities,omitempty"`
-	Failures        []*Failure       `protobuf:"bytes,3,rep,name=failures" json:"failures,omitempty"`
+	First           []uint64         `protobuf:"varint,1,rep,packed,name=first,proto3" json:"first,omitempty"`
+	Discontinuities []*Discontinuity `protobuf:"bytes,2,rep,name=discontinuities,proto3" json:"discontinuities,omitempty"`
+	Failures        []*Failure       `protobuf:"bytes,3,rep,name=failures,proto3" json:"failures,omitempty"`
 
 	// Indices of keys answered from the deduplication cache.
-	Replayed []uint32 `protobuf:"varint,4,rep,packed,name=replayed" json:"replayed,omitempty"`
+	Replayed []uint32 `protobuf:"varint,4,rep,packed,name=replayed,proto3" json:"replayed,omitempty"`
 
 	// Since when (Unix ms) the cache is complete for all keys of this reply; 0 if no key had a request ID.
-	WindowSinceMs uint64 `protobuf:"varint,5,opt,name=window_since_ms" json:"window_since_ms,omitempty"`
-	MapVersion    uint64 `protobuf:"varint,6,opt,name=map_version" json:"map_version,omitempty"`
-	SetVersion    uint64 `protobuf:"varint,7,opt,name=set_version" json:"set_version,omitempty"`
+	WindowSinceMs uint64 `protobuf:"varint,5,opt,name=window_since_ms,proto3" json:"window_since_ms,omitempty"`
+	MapVersion    uint64 `protobuf:"varint,6,opt,name=map_version,proto3" json:"map_version,omitempty"`
+	SetVersion    uint64 `protobuf:"varint,7,opt,name=set_version,proto3" json:"set_version,omitempty"`
 
 	// Set when the caller's versions are behind the server's.
-	Routes *RouteTable `protobuf:"bytes,8,opt,name=routes" json:"routes,omitempty"`
+	Routes *RouteTable `protobuf:"bytes,8,opt,name=routes,proto3" json:"routes,omitempty"`
 
 	// In a reply to an incremental request: the positions in the request of the keys that
 	// this reply answers. The other indices of the reply count within this list. It is
 	// empty if the reply answers all keys, or none.
-	Index []uint32 `protobuf:"varint,9,rep,packed,name=index" json:"index,omitempty"`
+	Index []uint32 `protobuf:"varint,9,rep,packed,name=index,proto3" json:"index,omitempty"`
 
 	// Further replies follow.
-	More bool `protobuf:"varint,10,opt,name=more" json:"more,omitempty"`
+	More bool `protobuf:"varint,10,opt,name=more,proto3" json:"more,omitempty"`
 
 	// Frames only: the address of the node that serves this Set's exact spaces fastest, if it is another one.
-	Prefer string `protobuf:"bytes,11,opt,name=prefer" json:"prefer,omitempty"`
+	Prefer string `protobuf:"bytes,11,opt,name=prefer,proto3" json:"prefer,omitempty"`
 
 	// Work is queueing at the node. If replies are slow, the caller should send less.
-	Congested bool `protobuf:"varint,13,opt,name=congested" json:"congested,omitempty"`
+	Congested bool `protobuf:"varint,13,opt,name=congested,proto3" json:"congested,omitempty"`
 
 	// How long the node has had the request. It is 0 below 10 ms.
-	TookMs uint32 `protobuf:"varint,14,opt,name=took_ms" json:"took_ms,omitempty"`
+	TookMs uint32 `protobuf:"varint,14,opt,name=took_ms,proto3" json:"took_ms,omitempty"`
 }
 
 func (x *AllocReply) Reset() { *x = AllocReply{} }
@@ -327,9 +327,9 @@ func (x *AllocReply) GetTookMs() uint32 {
 // Discontinuity declares a gap: numbers from..to (inclusive) of the key at
 // `index` may never have been issued.
 type Discontinuity struct {
-	Index uint32 `protobuf:"varint,1,opt,name=index" json:"index,omitempty"`
-	From  uint64 `protobuf:"varint,2,opt,name=from" json:"from,omitempty"`
-	To    uint64 `protobuf:"varint,3,opt,name=to" json:"to,omitempty"`
+	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	From  uint64 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
+	To    uint64 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
 }
 
 func (x *Discontinuity) Reset() { *x = Discontinuity{} }
@@ -360,21 +360,21 @@ func (x *Discontinuity) GetTo() uint64 {
 }
 
 type Failure struct {
-	Index   uint32 `protobuf:"varint,1,opt,name=index" json:"index,omitempty"`
-	Code    Code   `protobuf:"varint,2,opt,name=code" json:"code,omitempty"`
-	Message string `protobuf:"bytes,3,opt,name=message" json:"message,omitempty"`
+	Index   uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Code    Code   `protobuf:"varint,2,opt,name=code,proto3" json:"code,omitempty"`
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 
 	// With CODE_NOT_OWNER: the owner's address, as far as this node knows.
-	OwnerAddr string `protobuf:"bytes,4,opt,name=owner_addr" json:"owner_addr,omitempty"`
+	OwnerAddr string `protobuf:"bytes,4,opt,name=owner_addr,proto3" json:"owner_addr,omitempty"`
 
 	// The epoch of the key's section, in the owner's Set.
-	Epoch uint64 `protobuf:"varint,5,opt,name=epoch" json:"epoch,omitempty"`
+	Epoch uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
 
 	// The owner's Set; empty if it is the answering node's.
-	OwnerSet string `protobuf:"bytes,6,opt,name=owner_set" json:"owner_set,omitempty"`
+	OwnerSet string `protobuf:"bytes,6,opt,name=owner_set,proto3" json:"owner_set,omitempty"`
 
 	// With CODE_BUSY: the key's reservation is under way, so a retry needs no backoff.
-	Reserving bool `protobuf:"varint,7,opt,name=reserving" json:"reserving,omitempty"`
+	Reserving bool `protobuf:"varint,7,opt,name=reserving,proto3" json:"reserving,omitempty"`
 }
 
 func (x *Failure) Reset() { *x = Failure{} }
@@ -433,18 +433,18 @@ func (x *Failure) GetReserving() bool {
 }
 
 type CurrentRequest struct {
-	Space      string   `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
-	Uids       []uint64 `protobuf:"varint,2,rep,packed,name=uids" json:"uids,omitempty"`
-	Names      []string `protobuf:"bytes,3,rep,name=names" json:"names,omitempty"`
-	MapVersion uint64   `protobuf:"varint,4,opt,name=map_version" json:"map_version,omitempty"`
-	SetVersion uint64   `protobuf:"varint,5,opt,name=set_version" json:"set_version,omitempty"`
-	TimeoutMs  uint32   `protobuf:"varint,6,opt,name=timeout_ms" json:"timeout_ms,omitempty"`
+	Space      string   `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
+	Uids       []uint64 `protobuf:"varint,2,rep,packed,name=uids,proto3" json:"uids,omitempty"`
+	Names      []string `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`
+	MapVersion uint64   `protobuf:"varint,4,opt,name=map_version,proto3" json:"map_version,omitempty"`
+	SetVersion uint64   `protobuf:"varint,5,opt,name=set_version,proto3" json:"set_version,omitempty"`
+	TimeoutMs  uint32   `protobuf:"varint,6,opt,name=timeout_ms,proto3" json:"timeout_ms,omitempty"`
 
 	// As in AllocRequest.
-	Incremental bool `protobuf:"varint,10,opt,name=incremental" json:"incremental,omitempty"`
+	Incremental bool `protobuf:"varint,10,opt,name=incremental,proto3" json:"incremental,omitempty"`
 
 	// Empty, or for each key the last number that a reader has. The reply then has in_holes.
-	Last []uint64 `protobuf:"varint,12,rep,packed,name=last" json:"last,omitempty"`
+	Last []uint64 `protobuf:"varint,12,rep,packed,name=last,proto3" json:"last,omitempty"`
 }
 
 func (x *CurrentRequest) Reset() { *x = CurrentRequest{} }
@@ -511,27 +511,27 @@ func (x *CurrentRequest) GetLast() []uint64 {
 
 type CurrentReply struct {
 	// The last number issued for each key; 0 for none yet.
-	Current    []uint64    `protobuf:"varint,1,rep,packed,name=current" json:"current,omitempty"`
-	Failures   []*Failure  `protobuf:"bytes,2,rep,name=failures" json:"failures,omitempty"`
-	MapVersion uint64      `protobuf:"varint,3,opt,name=map_version" json:"map_version,omitempty"`
-	SetVersion uint64      `protobuf:"varint,4,opt,name=set_version" json:"set_version,omitempty"`
-	Routes     *RouteTable `protobuf:"bytes,5,opt,name=routes" json:"routes,omitempty"`
+	Current    []uint64    `protobuf:"varint,1,rep,packed,name=current,proto3" json:"current,omitempty"`
+	Failures   []*Failure  `protobuf:"bytes,2,rep,name=failures,proto3" json:"failures,omitempty"`
+	MapVersion uint64      `protobuf:"varint,3,opt,name=map_version,proto3" json:"map_version,omitempty"`
+	SetVersion uint64      `protobuf:"varint,4,opt,name=set_version,proto3" json:"set_version,omitempty"`
+	Routes     *RouteTable `protobuf:"bytes,5,opt,name=routes,proto3" json:"routes,omitempty"`
 
 	// Empty, or for each key: 0 if it exists exactly when its number is above 0; 1 if it was
 	// seeded with 0; 2 if it does not exist, and its number is the floor of a restore.
-	Presence []uint32 `protobuf:"varint,6,rep,packed,name=presence" json:"presence,omitempty"`
+	Presence []uint32 `protobuf:"varint,6,rep,packed,name=presence,proto3" json:"presence,omitempty"`
 
 	// As in AllocReply.
-	Index []uint32 `protobuf:"varint,9,rep,packed,name=index" json:"index,omitempty"`
-	More  bool     `protobuf:"varint,10,opt,name=more" json:"more,omitempty"`
+	Index []uint32 `protobuf:"varint,9,rep,packed,name=index,proto3" json:"index,omitempty"`
+	More  bool     `protobuf:"varint,10,opt,name=more,proto3" json:"more,omitempty"`
 
 	// If the request has last: for each key, how many of the numbers after it lie in declared gaps,
 	// or -1 if the gaps were not read. Ask Gaps in that case.
-	InHoles []int64 `protobuf:"varint,12,rep,packed,name=in_holes" json:"in_holes,omitempty"`
+	InHoles []int64 `protobuf:"varint,12,rep,packed,name=in_holes,proto3" json:"in_holes,omitempty"`
 
 	// As in AllocReply.
-	Congested bool   `protobuf:"varint,13,opt,name=congested" json:"congested,omitempty"`
-	TookMs    uint32 `protobuf:"varint,14,opt,name=took_ms" json:"took_ms,omitempty"`
+	Congested bool   `protobuf:"varint,13,opt,name=congested,proto3" json:"congested,omitempty"`
+	TookMs    uint32 `protobuf:"varint,14,opt,name=took_ms,proto3" json:"took_ms,omitempty"`
 }
 
 func (x *CurrentReply) Reset() { *x = CurrentReply{} }
@@ -619,34 +619,34 @@ func (x *CurrentReply) GetTookMs() uint32 {
 
 // AdvanceRequest names keys of one space, as AllocRequest does.
 type AdvanceRequest struct {
-	Space string   `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
-	Uids  []uint64 `protobuf:"varint,2,rep,packed,name=uids" json:"uids,omitempty"`
-	Names []string `protobuf:"bytes,3,rep,name=names" json:"names,omitempty"`
+	Space string   `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
+	Uids  []uint64 `protobuf:"varint,2,rep,packed,name=uids,proto3" json:"uids,omitempty"`
+	Names []string `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`
 
 	// One entry per key: the value to advance its counter to.
-	To []uint64 `protobuf:"varint,4,rep,packed,name=to" json:"to,omitempty"`
+	To []uint64 `protobuf:"varint,4,rep,packed,name=to,proto3" json:"to,omitempty"`
 
 	// Seed only keys that have no number yet. The seeded numbers are not a gap.
-	IfNone     bool   `protobuf:"varint,5,opt,name=if_none" json:"if_none,omitempty"`
-	MapVersion uint64 `protobuf:"varint,6,opt,name=map_version" json:"map_version,omitempty"`
-	SetVersion uint64 `protobuf:"varint,7,opt,name=set_version" json:"set_version,omitempty"`
-	TimeoutMs  uint32 `protobuf:"varint,8,opt,name=timeout_ms" json:"timeout_ms,omitempty"`
+	IfNone     bool   `protobuf:"varint,5,opt,name=if_none,proto3" json:"if_none,omitempty"`
+	MapVersion uint64 `protobuf:"varint,6,opt,name=map_version,proto3" json:"map_version,omitempty"`
+	SetVersion uint64 `protobuf:"varint,7,opt,name=set_version,proto3" json:"set_version,omitempty"`
+	TimeoutMs  uint32 `protobuf:"varint,8,opt,name=timeout_ms,proto3" json:"timeout_ms,omitempty"`
 
 	// Instead of names: the hash of each, 16 bytes, as stored in backups.
-	Hashes [][]byte `protobuf:"bytes,9,rep,name=hashes" json:"hashes,omitempty"`
+	Hashes [][]byte `protobuf:"bytes,9,rep,name=hashes,proto3" json:"hashes,omitempty"`
 
 	// Another system issued the numbers, so they are not a gap. Creates missing keys, also
 	// at 0. With if_none, a key that exists at 0 is left alone too.
-	Issued bool `protobuf:"varint,10,opt,name=issued" json:"issued,omitempty"`
+	Issued bool `protobuf:"varint,10,opt,name=issued,proto3" json:"issued,omitempty"`
 
 	// Override the space's max_jump. Needs the operate role.
-	Force bool `protobuf:"varint,11,opt,name=force" json:"force,omitempty"`
+	Force bool `protobuf:"varint,11,opt,name=force,proto3" json:"force,omitempty"`
 
 	// The import, restore or cutover that this call is part of, for the audit log.
-	Job *AdvanceJob `protobuf:"bytes,12,opt,name=job" json:"job,omitempty"`
+	Job *AdvanceJob `protobuf:"bytes,12,opt,name=job,proto3" json:"job,omitempty"`
 
 	// Between nodes: the caller audits the advance.
-	Forwarded bool `protobuf:"varint,13,opt,name=forwarded" json:"forwarded,omitempty"`
+	Forwarded bool `protobuf:"varint,13,opt,name=forwarded,proto3" json:"forwarded,omitempty"`
 }
 
 func (x *AdvanceRequest) Reset() { *x = AdvanceRequest{} }
@@ -749,9 +749,9 @@ func (x *AdvanceRequest) GetForwarded() bool {
 // AdvanceJob is a command that advances many counters. All calls with one id share an audit entry.
 type AdvanceJob struct {
 	// "import", "restore" or "cutover"
-	Kind    string `protobuf:"bytes,1,opt,name=kind" json:"kind,omitempty"`
-	Id      string `protobuf:"bytes,2,opt,name=id" json:"id,omitempty"`
-	Summary string `protobuf:"bytes,3,opt,name=summary" json:"summary,omitempty"`
+	Kind    string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Id      string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Summary string `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
 }
 
 func (x *AdvanceJob) Reset() { *x = AdvanceJob{} }
@@ -783,23 +783,23 @@ func (x *AdvanceJob) GetSummary() string {
 
 type AdvanceReply struct {
 	// Each key's value after the call; 0 where the key is listed in failures.
-	Current []uint64 `protobuf:"varint,1,rep,packed,name=current" json:"current,omitempty"`
+	Current []uint64 `protobuf:"varint,1,rep,packed,name=current,proto3" json:"current,omitempty"`
 
 	// Indices of keys that this call advanced.
-	Raised     []uint32    `protobuf:"varint,2,rep,packed,name=raised" json:"raised,omitempty"`
-	Failures   []*Failure  `protobuf:"bytes,3,rep,name=failures" json:"failures,omitempty"`
-	MapVersion uint64      `protobuf:"varint,4,opt,name=map_version" json:"map_version,omitempty"`
-	SetVersion uint64      `protobuf:"varint,5,opt,name=set_version" json:"set_version,omitempty"`
-	Routes     *RouteTable `protobuf:"bytes,6,opt,name=routes" json:"routes,omitempty"`
+	Raised     []uint32    `protobuf:"varint,2,rep,packed,name=raised,proto3" json:"raised,omitempty"`
+	Failures   []*Failure  `protobuf:"bytes,3,rep,name=failures,proto3" json:"failures,omitempty"`
+	MapVersion uint64      `protobuf:"varint,4,opt,name=map_version,proto3" json:"map_version,omitempty"`
+	SetVersion uint64      `protobuf:"varint,5,opt,name=set_version,proto3" json:"set_version,omitempty"`
+	Routes     *RouteTable `protobuf:"bytes,6,opt,name=routes,proto3" json:"routes,omitempty"`
 
 	// Each key's value before the call; 0 if it had none.
-	Before []uint64 `protobuf:"varint,7,rep,packed,name=before" json:"before,omitempty"`
+	Before []uint64 `protobuf:"varint,7,rep,packed,name=before,proto3" json:"before,omitempty"`
 
 	// As in CurrentReply, for before.
-	Presence []uint32 `protobuf:"varint,8,rep,packed,name=presence" json:"presence,omitempty"`
+	Presence []uint32 `protobuf:"varint,8,rep,packed,name=presence,proto3" json:"presence,omitempty"`
 
 	// As in AllocReply.
-	TookMs uint32 `protobuf:"varint,14,opt,name=took_ms" json:"took_ms,omitempty"`
+	TookMs uint32 `protobuf:"varint,14,opt,name=took_ms,proto3" json:"took_ms,omitempty"`
 }
 
 func (x *AdvanceReply) Reset() { *x = AdvanceReply{} }
@@ -872,16 +872,16 @@ func (x *AdvanceReply) GetTookMs() uint32 {
 }
 
 type GapsRequest struct {
-	Space string `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
-	Uid   uint64 `protobuf:"varint,2,opt,name=uid" json:"uid,omitempty"`
-	Name  string `protobuf:"bytes,3,opt,name=name" json:"name,omitempty"`
+	Space string `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
+	Uid   uint64 `protobuf:"varint,2,opt,name=uid,proto3" json:"uid,omitempty"`
+	Name  string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 
 	// Instead of uid and name: several keys, of one Set.
-	Uids  []uint64 `protobuf:"varint,4,rep,packed,name=uids" json:"uids,omitempty"`
-	Names []string `protobuf:"bytes,5,rep,name=names" json:"names,omitempty"`
+	Uids  []uint64 `protobuf:"varint,4,rep,packed,name=uids,proto3" json:"uids,omitempty"`
+	Names []string `protobuf:"bytes,5,rep,name=names,proto3" json:"names,omitempty"`
 
 	// The version of the caller's Set map. A node with an older one refuses an unknown space as not ready.
-	MapVersion uint64 `protobuf:"varint,6,opt,name=map_version" json:"map_version,omitempty"`
+	MapVersion uint64 `protobuf:"varint,6,opt,name=map_version,proto3" json:"map_version,omitempty"`
 }
 
 func (x *GapsRequest) Reset() { *x = GapsRequest{} }
@@ -933,12 +933,12 @@ func (x *GapsRequest) GetMapVersion() uint64 {
 }
 
 type Gap struct {
-	From  uint64 `protobuf:"varint,1,opt,name=from" json:"from,omitempty"`
-	To    uint64 `protobuf:"varint,2,opt,name=to" json:"to,omitempty"`
-	Cause string `protobuf:"bytes,3,opt,name=cause" json:"cause,omitempty"`
+	From  uint64 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	To    uint64 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
+	Cause string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
 
 	// The index of the key in uids or names.
-	Index uint32 `protobuf:"varint,4,opt,name=index" json:"index,omitempty"`
+	Index uint32 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 }
 
 func (x *Gap) Reset() { *x = Gap{} }
@@ -976,13 +976,13 @@ func (x *Gap) GetIndex() uint32 {
 }
 
 type GapsReply struct {
-	Gaps []*Gap `protobuf:"bytes,1,rep,name=gaps" json:"gaps,omitempty"`
+	Gaps []*Gap `protobuf:"bytes,1,rep,name=gaps,proto3" json:"gaps,omitempty"`
 
 	// For each key: the highest number that the stores have reserved or issued, or -1 if they did not say.
-	MaxSeq []int64 `protobuf:"varint,2,rep,packed,name=max_seq" json:"max_seq,omitempty"`
+	MaxSeq []int64 `protobuf:"varint,2,rep,packed,name=max_seq,proto3" json:"max_seq,omitempty"`
 
 	// As in AllocReply.
-	TookMs uint32 `protobuf:"varint,14,opt,name=took_ms" json:"took_ms,omitempty"`
+	TookMs uint32 `protobuf:"varint,14,opt,name=took_ms,proto3" json:"took_ms,omitempty"`
 }
 
 func (x *GapsReply) Reset() { *x = GapsReply{} }
@@ -1013,10 +1013,10 @@ func (x *GapsReply) GetTookMs() uint32 {
 }
 
 type RoutesRequest struct {
-	Cluster string `protobuf:"bytes,1,opt,name=cluster" json:"cluster,omitempty"`
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
 
 	// Only the Set map and this Set's owners; empty: all that the node knows.
-	Set string `protobuf:"bytes,2,opt,name=set" json:"set,omitempty"`
+	Set string `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
 }
 
 func (x *RoutesRequest) Reset() { *x = RoutesRequest{} }
@@ -1041,17 +1041,17 @@ func (x *RoutesRequest) GetSet() string {
 
 // RouteTable is a full table or a delta of one (see router.Delta).
 type RouteTable struct {
-	Cluster    string `protobuf:"bytes,1,opt,name=cluster" json:"cluster,omitempty"`
-	ClusterId  string `protobuf:"bytes,2,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	MapVersion uint64 `protobuf:"varint,3,opt,name=map_version" json:"map_version,omitempty"`
+	Cluster    string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	ClusterId  string `protobuf:"bytes,2,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	MapVersion uint64 `protobuf:"varint,3,opt,name=map_version,proto3" json:"map_version,omitempty"`
 
 	// Empty: the message leaves the Set map as it is, and its Sets have no ranges.
-	Spaces []*Space     `protobuf:"bytes,4,rep,name=spaces" json:"spaces,omitempty"`
-	Sets   []*SetRoutes `protobuf:"bytes,5,rep,name=sets" json:"sets,omitempty"`
+	Spaces []*Space     `protobuf:"bytes,4,rep,name=spaces,proto3" json:"spaces,omitempty"`
+	Sets   []*SetRoutes `protobuf:"bytes,5,rep,name=sets,proto3" json:"sets,omitempty"`
 
 	// Only in a whole table: the node that sent it does not serve. Its Set may be an empty, closed one that has
 	// taken the place of the real cluster, so the table should not bind a client to cluster_id.
-	Provisional bool `protobuf:"varint,6,opt,name=provisional" json:"provisional,omitempty"`
+	Provisional bool `protobuf:"varint,6,opt,name=provisional,proto3" json:"provisional,omitempty"`
 }
 
 func (x *RouteTable) Reset() { *x = RouteTable{} }
@@ -1103,34 +1103,34 @@ func (x *RouteTable) GetProvisional() bool {
 }
 
 type Space struct {
-	Id   uint32 `protobuf:"varint,1,opt,name=id" json:"id,omitempty"`
-	Name string `protobuf:"bytes,2,opt,name=name" json:"name,omitempty"`
+	Id   uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 
 	// "uid" or "name"
-	Kind   string `protobuf:"bytes,3,opt,name=kind" json:"kind,omitempty"`
-	MaxUid uint64 `protobuf:"varint,4,opt,name=max_uid" json:"max_uid,omitempty"`
+	Kind   string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
+	MaxUid uint64 `protobuf:"varint,4,opt,name=max_uid,proto3" json:"max_uid,omitempty"`
 
 	// Every uid is its own position, also above 2^32-1. Set only for spaces created in store format 1.
-	Unhashed bool `protobuf:"varint,5,opt,name=unhashed" json:"unhashed,omitempty"`
+	Unhashed bool `protobuf:"varint,5,opt,name=unhashed,proto3" json:"unhashed,omitempty"`
 
 	// Each allocation is committed before it is answered, and any AllocSvr of the key's Set serves it.
-	Exact bool `protobuf:"varint,6,opt,name=exact" json:"exact,omitempty"`
+	Exact bool `protobuf:"varint,6,opt,name=exact,proto3" json:"exact,omitempty"`
 
 	// When exact was last changed (Unix ms); 0 for never.
-	SwitchedMs int64 `protobuf:"varint,7,opt,name=switched_ms" json:"switched_ms,omitempty"`
+	SwitchedMs int64 `protobuf:"varint,7,opt,name=switched_ms,proto3" json:"switched_ms,omitempty"`
 
 	// The most by which one operation may raise a counter; 0 for no limit.
-	MaxJump uint64 `protobuf:"varint,8,opt,name=max_jump" json:"max_jump,omitempty"`
+	MaxJump uint64 `protobuf:"varint,8,opt,name=max_jump,proto3" json:"max_jump,omitempty"`
 
 	// Grows with each change of max_jump or the workers.
-	Revision uint64 `protobuf:"varint,9,opt,name=revision" json:"revision,omitempty"`
+	Revision uint64 `protobuf:"varint,9,opt,name=revision,proto3" json:"revision,omitempty"`
 
 	// Snowflake generators claim only workers_from <= worker < workers_to; both are 0 for all.
-	WorkersFrom uint32 `protobuf:"varint,10,opt,name=workers_from" json:"workers_from,omitempty"`
-	WorkersTo   uint32 `protobuf:"varint,11,opt,name=workers_to" json:"workers_to,omitempty"`
+	WorkersFrom uint32 `protobuf:"varint,10,opt,name=workers_from,proto3" json:"workers_from,omitempty"`
+	WorkersTo   uint32 `protobuf:"varint,11,opt,name=workers_to,proto3" json:"workers_to,omitempty"`
 
 	// The space is dropped. It keeps its place in the list, and calls on it fail with INVALID_ARGUMENT.
-	Dropped bool `protobuf:"varint,12,opt,name=dropped" json:"dropped,omitempty"`
+	Dropped bool `protobuf:"varint,12,opt,name=dropped,proto3" json:"dropped,omitempty"`
 }
 
 func (x *Space) Reset() { *x = Space{} }
@@ -1224,11 +1224,11 @@ func (x *Space) GetDropped() bool {
 }
 
 type Range struct {
-	Space uint32 `protobuf:"varint,1,opt,name=space" json:"space,omitempty"`
-	Lo    uint64 `protobuf:"varint,2,opt,name=lo" json:"lo,omitempty"`
+	Space uint32 `protobuf:"varint,1,opt,name=space,proto3" json:"space,omitempty"`
+	Lo    uint64 `protobuf:"varint,2,opt,name=lo,proto3" json:"lo,omitempty"`
 
 	// The last position of the range, inclusive.
-	Last uint64 `protobuf:"varint,3,opt,name=last" json:"last,omitempty"`
+	Last uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
 }
 
 func (x *Range) Reset() { *x = Range{} }
@@ -1259,31 +1259,31 @@ func (x *Range) GetLast() uint64 {
 }
 
 type SetRoutes struct {
-	Name     string       `protobuf:"bytes,1,opt,name=name" json:"name,omitempty"`
-	Version  uint64       `protobuf:"varint,2,opt,name=version" json:"version,omitempty"`
-	Sections uint32       `protobuf:"varint,3,opt,name=sections" json:"sections,omitempty"`
-	Ranges   []*Range     `protobuf:"bytes,4,rep,name=ranges" json:"ranges,omitempty"`
-	Nodes    []*AllocNode `protobuf:"bytes,5,rep,name=nodes" json:"nodes,omitempty"`
+	Name     string       `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Version  uint64       `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Sections uint32       `protobuf:"varint,3,opt,name=sections,proto3" json:"sections,omitempty"`
+	Ranges   []*Range     `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	Nodes    []*AllocNode `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
 
 	// In a delta (since > 0), the sections that changed. Otherwise it is empty,
 	// and owner and epoch list all sections in order.
-	Section []uint32 `protobuf:"varint,6,rep,packed,name=section" json:"section,omitempty"`
+	Section []uint32 `protobuf:"varint,6,rep,packed,name=section,proto3" json:"section,omitempty"`
 
 	// Per listed section: the owning session (0: none) and the epoch.
-	Owner []uint64 `protobuf:"varint,7,rep,packed,name=owner" json:"owner,omitempty"`
-	Epoch []uint64 `protobuf:"varint,8,rep,packed,name=epoch" json:"epoch,omitempty"`
+	Owner []uint64 `protobuf:"varint,7,rep,packed,name=owner,proto3" json:"owner,omitempty"`
+	Epoch []uint64 `protobuf:"varint,8,rep,packed,name=epoch,proto3" json:"epoch,omitempty"`
 
 	// The client addresses of the Set's StoreSvrs.
-	Stores []string `protobuf:"bytes,9,rep,name=stores" json:"stores,omitempty"`
+	Stores []string `protobuf:"bytes,9,rep,name=stores,proto3" json:"stores,omitempty"`
 
 	// A delta holds every change after version `since`; a receiver that is older
 	// than that must request the full table. 0: not a delta. A Set with version 0 has
 	// only its name and ranges: the sender does not know its owners.
-	Since uint64 `protobuf:"varint,10,opt,name=since" json:"since,omitempty"`
+	Since uint64 `protobuf:"varint,10,opt,name=since,proto3" json:"since,omitempty"`
 
 	// The times of recent restores (Unix ms), and the floor that they gave unused keys.
-	RestoresMs   []int64 `protobuf:"varint,11,rep,packed,name=restores_ms" json:"restores_ms,omitempty"`
-	RestoreFloor uint64  `protobuf:"varint,12,opt,name=restore_floor" json:"restore_floor,omitempty"`
+	RestoresMs   []int64 `protobuf:"varint,11,rep,packed,name=restores_ms,proto3" json:"restores_ms,omitempty"`
+	RestoreFloor uint64  `protobuf:"varint,12,opt,name=restore_floor,proto3" json:"restore_floor,omitempty"`
 }
 
 func (x *SetRoutes) Reset() { *x = SetRoutes{} }
@@ -1377,11 +1377,11 @@ func (x *SetRoutes) GetRestoreFloor() uint64 {
 }
 
 type AllocNode struct {
-	Session   uint64 `protobuf:"varint,1,opt,name=session" json:"session,omitempty"`
-	Id        string `protobuf:"bytes,2,opt,name=id" json:"id,omitempty"`
-	Addr      string `protobuf:"bytes,3,opt,name=addr" json:"addr,omitempty"`
-	RedisAddr string `protobuf:"bytes,4,opt,name=redis_addr" json:"redis_addr,omitempty"`
-	HttpAddr  string `protobuf:"bytes,5,opt,name=http_addr" json:"http_addr,omitempty"`
+	Session   uint64 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Id        string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Addr      string `protobuf:"bytes,3,opt,name=addr,proto3" json:"addr,omitempty"`
+	RedisAddr string `protobuf:"bytes,4,opt,name=redis_addr,proto3" json:"redis_addr,omitempty"`
+	HttpAddr  string `protobuf:"bytes,5,opt,name=http_addr,proto3" json:"http_addr,omitempty"`
 }
 
 func (x *AllocNode) Reset() { *x = AllocNode{} }
@@ -1427,39 +1427,39 @@ func (x *AllocNode) GetHttpAddr() string {
 
 // WatchKeysRequest subscribes to keys of one space. Over frames, send it to their owner.
 type WatchKeysRequest struct {
-	Space string   `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
-	Uids  []uint64 `protobuf:"varint,2,rep,packed,name=uids" json:"uids,omitempty"`
-	Names []string `protobuf:"bytes,3,rep,name=names" json:"names,omitempty"`
+	Space string   `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
+	Uids  []uint64 `protobuf:"varint,2,rep,packed,name=uids,proto3" json:"uids,omitempty"`
+	Names []string `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`
 
 	// How long the server coalesces updates; 0 selects its default. Delivery may take longer.
-	IntervalMs uint32 `protobuf:"varint,4,opt,name=interval_ms" json:"interval_ms,omitempty"`
+	IntervalMs uint32 `protobuf:"varint,4,opt,name=interval_ms,proto3" json:"interval_ms,omitempty"`
 
 	// Frames only: asks for a stream whose keys can change. Each later request on it is an edit, whose
 	// keys take the next indices. A key that is refused is then listed in failures, and the others are
 	// served. The server agrees by setting KeyValues.edits.
-	Editable bool `protobuf:"varint,5,opt,name=editable" json:"editable,omitempty"`
+	Editable bool `protobuf:"varint,5,opt,name=editable,proto3" json:"editable,omitempty"`
 
 	// In an edit: the indices of the keys to stop watching.
-	Remove []uint32 `protobuf:"varint,6,rep,packed,name=remove" json:"remove,omitempty"`
+	Remove []uint32 `protobuf:"varint,6,rep,packed,name=remove,proto3" json:"remove,omitempty"`
 
 	// In the first request of a node that forwards a watch: the user whose limit applies.
-	User string `protobuf:"bytes,7,opt,name=user" json:"user,omitempty"`
+	User string `protobuf:"bytes,7,opt,name=user,proto3" json:"user,omitempty"`
 
 	// In the first request: the version of the caller's Set map, as in GapsRequest.
-	MapVersion uint64 `protobuf:"varint,8,opt,name=map_version" json:"map_version,omitempty"`
+	MapVersion uint64 `protobuf:"varint,8,opt,name=map_version,proto3" json:"map_version,omitempty"`
 
 	// In the first request of an editable stream: asks for KeyValues.position and KeyValues.leaving.
-	Resumable bool `protobuf:"varint,9,opt,name=resumable" json:"resumable,omitempty"`
+	Resumable bool `protobuf:"varint,9,opt,name=resumable,proto3" json:"resumable,omitempty"`
 
 	// In the first request: the last position of the stream that this one continues.
-	Resume *WatchPosition `protobuf:"bytes,10,opt,name=resume" json:"resume,omitempty"`
+	Resume *WatchPosition `protobuf:"bytes,10,opt,name=resume,proto3" json:"resume,omitempty"`
 
 	// The keys of this request had a value on that stream. They get no first value, but only their
 	// changes since the position. If the server cannot use the position, it reads them instead.
-	Resumed bool `protobuf:"varint,11,opt,name=resumed" json:"resumed,omitempty"`
+	Resumed bool `protobuf:"varint,11,opt,name=resumed,proto3" json:"resumed,omitempty"`
 
 	// No later request has resumed keys.
-	ResumeDone bool `protobuf:"varint,12,opt,name=resume_done" json:"resume_done,omitempty"`
+	ResumeDone bool `protobuf:"varint,12,opt,name=resume_done,proto3" json:"resume_done,omitempty"`
 }
 
 func (x *WatchKeysRequest) Reset() { *x = WatchKeysRequest{} }
@@ -1555,10 +1555,10 @@ func (x *WatchKeysRequest) GetResumeDone() bool {
 // WatchPosition is a place in the changes of an exact space, which all nodes of a Set understand.
 type WatchPosition struct {
 	// Identifies the Set and its history. A restore, a migration or a switch changes it.
-	History uint64 `protobuf:"varint,1,opt,name=history" json:"history,omitempty"`
+	History uint64 `protobuf:"varint,1,opt,name=history,proto3" json:"history,omitempty"`
 
 	// A Raft index.
-	Index uint64 `protobuf:"varint,2,opt,name=index" json:"index,omitempty"`
+	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 }
 
 func (x *WatchPosition) Reset() { *x = WatchPosition{} }
@@ -1586,33 +1586,33 @@ func (x *WatchPosition) GetIndex() uint64 {
 // increased. An empty message is a heartbeat.
 type KeyValues struct {
 	// Indices of keys in the request, and the last number issued for each.
-	Index   []uint32 `protobuf:"varint,1,rep,packed,name=index" json:"index,omitempty"`
-	Current []uint64 `protobuf:"varint,2,rep,packed,name=current" json:"current,omitempty"`
+	Index   []uint32 `protobuf:"varint,1,rep,packed,name=index,proto3" json:"index,omitempty"`
+	Current []uint64 `protobuf:"varint,2,rep,packed,name=current,proto3" json:"current,omitempty"`
 
 	// Keys that this node no longer watches, and why; CODE_NOT_OWNER names the owner.
 	// Values sent earlier remain valid. Over gRPC, the node keeps retrying these keys
 	// and resumes their updates when it succeeds.
-	Failures []*Failure `protobuf:"bytes,3,rep,name=failures" json:"failures,omitempty"`
+	Failures []*Failure `protobuf:"bytes,3,rep,name=failures,proto3" json:"failures,omitempty"`
 
 	// How many updates were skipped since the last message because the consumer had
 	// not received it yet. The server keeps only the latest values.
-	Missed uint32 `protobuf:"varint,4,opt,name=missed" json:"missed,omitempty"`
+	Missed uint32 `protobuf:"varint,4,opt,name=missed,proto3" json:"missed,omitempty"`
 
 	// On an editable stream: how many requests have been applied, including the first. Send the next
 	// edit only when all earlier ones have been.
-	Edits uint64 `protobuf:"varint,5,opt,name=edits" json:"edits,omitempty"`
+	Edits uint64 `protobuf:"varint,5,opt,name=edits,proto3" json:"edits,omitempty"`
 
 	// On a resumable stream: all changes up to here have been sent, for the keys that have a value and
 	// for those that are being resumed. If it is absent, the previous position still holds.
-	Position *WatchPosition `protobuf:"bytes,6,opt,name=position" json:"position,omitempty"`
+	Position *WatchPosition `protobuf:"bytes,6,opt,name=position,proto3" json:"position,omitempty"`
 
 	// While a stream resumes, and only if its user may read the whole space: the changes of all keys of
 	// the space, encoded as in FeedPage.
-	Changes []byte `protobuf:"bytes,7,opt,name=changes" json:"changes,omitempty"`
+	Changes []byte `protobuf:"bytes,7,opt,name=changes,proto3" json:"changes,omitempty"`
 
 	// On a resumable stream: the node is about to stop. It serves the stream a little longer, so that
 	// the client can resume on another node first.
-	Leaving bool `protobuf:"varint,8,opt,name=leaving" json:"leaving,omitempty"`
+	Leaving bool `protobuf:"varint,8,opt,name=leaving,proto3" json:"leaving,omitempty"`
 }
 
 func (x *KeyValues) Reset() { *x = KeyValues{} }

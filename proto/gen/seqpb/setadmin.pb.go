@@ -5,12 +5,12 @@ package seqpb
 import (
 	"context"
 
-	"github.com/cloudwego/prutal"
+	prutal "github.com/cloudwego/prutal"
 )
 
 type SpaceAddRequest struct {
 	// The cluster assigns the space's id.
-	Space *Space `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
+	Space *Space `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
 }
 
 func (x *SpaceAddRequest) Reset() { *x = SpaceAddRequest{} }
@@ -27,8 +27,8 @@ func (x *SpaceAddRequest) GetSpace() *Space {
 }
 
 type SpaceAddReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Space   *Space   `protobuf:"bytes,2,opt,name=space" json:"space,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Space   *Space   `protobuf:"bytes,2,opt,name=space,proto3" json:"space,omitempty"`
 }
 
 func (x *SpaceAddReply) Reset() { *x = SpaceAddReply{} }
@@ -61,12 +61,12 @@ func (x *SetListRequest) Marshal(in []byte) ([]byte, error) { return prutal.Mars
 func (x *SetListRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
 
 type SetListReply struct {
-	Refusal    *Refusal      `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	MapVersion uint64        `protobuf:"varint,2,opt,name=map_version" json:"map_version,omitempty"`
-	Sets       []*SetSummary `protobuf:"bytes,3,rep,name=sets" json:"sets,omitempty"`
+	Refusal    *Refusal      `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	MapVersion uint64        `protobuf:"varint,2,opt,name=map_version,proto3" json:"map_version,omitempty"`
+	Sets       []*SetSummary `protobuf:"bytes,3,rep,name=sets,proto3" json:"sets,omitempty"`
 
 	// Ranges that no Set owns.
-	Unassigned []string `protobuf:"bytes,4,rep,name=unassigned" json:"unassigned,omitempty"`
+	Unassigned []string `protobuf:"bytes,4,rep,name=unassigned,proto3" json:"unassigned,omitempty"`
 }
 
 func (x *SetListReply) Reset() { *x = SetListReply{} }
@@ -104,24 +104,24 @@ func (x *SetListReply) GetUnassigned() []string {
 }
 
 type SetSummary struct {
-	Name      string   `protobuf:"bytes,1,opt,name=name" json:"name,omitempty"`
-	Directory bool     `protobuf:"varint,2,opt,name=directory" json:"directory,omitempty"`
-	Ranges    []string `protobuf:"bytes,3,rep,name=ranges" json:"ranges,omitempty"`
-	Stores    []string `protobuf:"bytes,4,rep,name=stores" json:"stores,omitempty"`
+	Name      string   `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Directory bool     `protobuf:"varint,2,opt,name=directory,proto3" json:"directory,omitempty"`
+	Ranges    []string `protobuf:"bytes,3,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	Stores    []string `protobuf:"bytes,4,rep,name=stores,proto3" json:"stores,omitempty"`
 
 	// "ok", or what is wrong: "no leader", "unreachable", "no allocsvr".
-	Health   string  `protobuf:"bytes,5,opt,name=health" json:"health,omitempty"`
-	StoresUp uint32  `protobuf:"varint,6,opt,name=stores_up" json:"stores_up,omitempty"`
-	AllocsUp uint32  `protobuf:"varint,7,opt,name=allocs_up" json:"allocs_up,omitempty"`
-	Keys     uint64  `protobuf:"varint,8,opt,name=keys" json:"keys,omitempty"`
-	Rate     float64 `protobuf:"fixed64,9,opt,name=rate" json:"rate,omitempty"`
+	Health   string  `protobuf:"bytes,5,opt,name=health,proto3" json:"health,omitempty"`
+	StoresUp uint32  `protobuf:"varint,6,opt,name=stores_up,proto3" json:"stores_up,omitempty"`
+	AllocsUp uint32  `protobuf:"varint,7,opt,name=allocs_up,proto3" json:"allocs_up,omitempty"`
+	Keys     uint64  `protobuf:"varint,8,opt,name=keys,proto3" json:"keys,omitempty"`
+	Rate     float64 `protobuf:"fixed64,9,opt,name=rate,proto3" json:"rate,omitempty"`
 
 	// The IDs of running migrations from or to this Set.
-	Moves []uint64 `protobuf:"varint,10,rep,packed,name=moves" json:"moves,omitempty"`
+	Moves []uint64 `protobuf:"varint,10,rep,packed,name=moves,proto3" json:"moves,omitempty"`
 
 	// As in SetStatus. The field keys counts only those in the AllocSvrs' memory.
-	StoredKeys  uint64 `protobuf:"varint,11,opt,name=stored_keys" json:"stored_keys,omitempty"`
-	KeysCounted bool   `protobuf:"varint,12,opt,name=keys_counted" json:"keys_counted,omitempty"`
+	StoredKeys  uint64 `protobuf:"varint,11,opt,name=stored_keys,proto3" json:"stored_keys,omitempty"`
+	KeysCounted bool   `protobuf:"varint,12,opt,name=keys_counted,proto3" json:"keys_counted,omitempty"`
 }
 
 func (x *SetSummary) Reset() { *x = SetSummary{} }
@@ -215,10 +215,10 @@ func (x *SetSummary) GetKeysCounted() bool {
 }
 
 type SetCreateRequest struct {
-	Name string `protobuf:"bytes,1,opt,name=name" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 
 	// RPC addresses of its StoreSvrs, which must already be running.
-	Stores []string `protobuf:"bytes,2,rep,name=stores" json:"stores,omitempty"`
+	Stores []string `protobuf:"bytes,2,rep,name=stores,proto3" json:"stores,omitempty"`
 }
 
 func (x *SetCreateRequest) Reset() { *x = SetCreateRequest{} }
@@ -242,7 +242,7 @@ func (x *SetCreateRequest) GetStores() []string {
 }
 
 type SetRetireRequest struct {
-	Name string `protobuf:"bytes,1,opt,name=name" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 }
 
 func (x *SetRetireRequest) Reset() { *x = SetRetireRequest{} }
@@ -259,8 +259,8 @@ func (x *SetRetireRequest) GetName() string {
 }
 
 type SetChangeReply struct {
-	Refusal    *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	MapVersion uint64   `protobuf:"varint,2,opt,name=map_version" json:"map_version,omitempty"`
+	Refusal    *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	MapVersion uint64   `protobuf:"varint,2,opt,name=map_version,proto3" json:"map_version,omitempty"`
 }
 
 func (x *SetChangeReply) Reset() { *x = SetChangeReply{} }
@@ -284,15 +284,15 @@ func (x *SetChangeReply) GetMapVersion() uint64 {
 }
 
 type SetMoveRequest struct {
-	From string `protobuf:"bytes,1,opt,name=from" json:"from,omitempty"`
-	To   string `protobuf:"bytes,2,opt,name=to" json:"to,omitempty"`
+	From string `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
+	To   string `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
 
 	// All within `from`; empty: everything that it owns.
-	Ranges []*Range `protobuf:"bytes,3,rep,name=ranges" json:"ranges,omitempty"`
-	DryRun bool     `protobuf:"varint,4,opt,name=dry_run" json:"dry_run,omitempty"`
+	Ranges []*Range `protobuf:"bytes,3,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	DryRun bool     `protobuf:"varint,4,opt,name=dry_run,proto3" json:"dry_run,omitempty"`
 
 	// Only with dry_run: end the ranges after this many stored keys; 0 for no limit.
-	MaxKeys uint64 `protobuf:"varint,5,opt,name=max_keys" json:"max_keys,omitempty"`
+	MaxKeys uint64 `protobuf:"varint,5,opt,name=max_keys,proto3" json:"max_keys,omitempty"`
 }
 
 func (x *SetMoveRequest) Reset() { *x = SetMoveRequest{} }
@@ -337,8 +337,8 @@ func (x *SetMoveRequest) GetMaxKeys() uint64 {
 }
 
 type SetMoveReply struct {
-	Refusal *Refusal    `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Move    *MoveStatus `protobuf:"bytes,2,opt,name=move" json:"move,omitempty"`
+	Refusal *Refusal    `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Move    *MoveStatus `protobuf:"bytes,2,opt,name=move,proto3" json:"move,omitempty"`
 }
 
 func (x *SetMoveReply) Reset() { *x = SetMoveReply{} }
@@ -362,10 +362,10 @@ func (x *SetMoveReply) GetMove() *MoveStatus {
 }
 
 type SetAbortRequest struct {
-	Id uint64 `protobuf:"varint,1,opt,name=id" json:"id,omitempty"`
+	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 
 	// The target is gone for good: abort without its confirmation. Refused if it responds.
-	TargetLost bool `protobuf:"varint,2,opt,name=target_lost" json:"target_lost,omitempty"`
+	TargetLost bool `protobuf:"varint,2,opt,name=target_lost,proto3" json:"target_lost,omitempty"`
 }
 
 func (x *SetAbortRequest) Reset() { *x = SetAbortRequest{} }
@@ -390,7 +390,7 @@ func (x *SetAbortRequest) GetTargetLost() bool {
 
 type SetMovesRequest struct {
 	// 0: all.
-	Id uint64 `protobuf:"varint,1,opt,name=id" json:"id,omitempty"`
+	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 }
 
 func (x *SetMovesRequest) Reset() { *x = SetMovesRequest{} }
@@ -407,8 +407,8 @@ func (x *SetMovesRequest) GetId() uint64 {
 }
 
 type SetMovesReply struct {
-	Refusal *Refusal      `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Moves   []*MoveStatus `protobuf:"bytes,2,rep,name=moves" json:"moves,omitempty"`
+	Refusal *Refusal      `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Moves   []*MoveStatus `protobuf:"bytes,2,rep,name=moves,proto3" json:"moves,omitempty"`
 }
 
 func (x *SetMovesReply) Reset() { *x = SetMovesReply{} }
@@ -432,42 +432,42 @@ func (x *SetMovesReply) GetMoves() []*MoveStatus {
 }
 
 type MoveStatus struct {
-	Id     uint64   `protobuf:"varint,1,opt,name=id" json:"id,omitempty"`
-	From   string   `protobuf:"bytes,2,opt,name=from" json:"from,omitempty"`
-	To     string   `protobuf:"bytes,3,opt,name=to" json:"to,omitempty"`
-	Ranges []string `protobuf:"bytes,4,rep,name=ranges" json:"ranges,omitempty"`
+	Id     uint64   `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	From   string   `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
+	To     string   `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
+	Ranges []string `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`
 
 	// prepare, copying, frozen, sealed, committed, done, aborting, aborted
-	State string `protobuf:"bytes,5,opt,name=state" json:"state,omitempty"`
+	State string `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
 
 	// Why it is aborting, aborted, or stalled.
-	Reason string `protobuf:"bytes,6,opt,name=reason" json:"reason,omitempty"`
-	Keys   uint64 `protobuf:"varint,7,opt,name=keys" json:"keys,omitempty"`
+	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	Keys   uint64 `protobuf:"varint,7,opt,name=keys,proto3" json:"keys,omitempty"`
 
 	// An estimate; 0 when not known.
-	KeysTotal     uint64  `protobuf:"varint,8,opt,name=keys_total" json:"keys_total,omitempty"`
-	Parts         uint32  `protobuf:"varint,9,opt,name=parts" json:"parts,omitempty"`
-	KeysPerSecond float64 `protobuf:"fixed64,10,opt,name=keys_per_second" json:"keys_per_second,omitempty"`
-	EtaSeconds    float64 `protobuf:"fixed64,11,opt,name=eta_seconds" json:"eta_seconds,omitempty"`
+	KeysTotal     uint64  `protobuf:"varint,8,opt,name=keys_total,proto3" json:"keys_total,omitempty"`
+	Parts         uint32  `protobuf:"varint,9,opt,name=parts,proto3" json:"parts,omitempty"`
+	KeysPerSecond float64 `protobuf:"fixed64,10,opt,name=keys_per_second,proto3" json:"keys_per_second,omitempty"`
+	EtaSeconds    float64 `protobuf:"fixed64,11,opt,name=eta_seconds,proto3" json:"eta_seconds,omitempty"`
 
 	// The maximum and the 99th percentile of the chunks' freeze times.
-	FrozenMaxMs float64 `protobuf:"fixed64,12,opt,name=frozen_max_ms" json:"frozen_max_ms,omitempty"`
-	FrozenP99Ms float64 `protobuf:"fixed64,13,opt,name=frozen_p99_ms" json:"frozen_p99_ms,omitempty"`
-	Checksum    string  `protobuf:"bytes,14,opt,name=checksum" json:"checksum,omitempty"`
-	StartedMs   uint64  `protobuf:"varint,15,opt,name=started_ms" json:"started_ms,omitempty"`
-	EndedMs     uint64  `protobuf:"varint,16,opt,name=ended_ms" json:"ended_ms,omitempty"`
+	FrozenMaxMs float64 `protobuf:"fixed64,12,opt,name=frozen_max_ms,proto3" json:"frozen_max_ms,omitempty"`
+	FrozenP99Ms float64 `protobuf:"fixed64,13,opt,name=frozen_p99_ms,proto3" json:"frozen_p99_ms,omitempty"`
+	Checksum    string  `protobuf:"bytes,14,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	StartedMs   uint64  `protobuf:"varint,15,opt,name=started_ms,proto3" json:"started_ms,omitempty"`
+	EndedMs     uint64  `protobuf:"varint,16,opt,name=ended_ms,proto3" json:"ended_ms,omitempty"`
 
 	// The ranges that have been migrated so far, as text.
-	Moved []string `protobuf:"bytes,17,rep,name=moved" json:"moved,omitempty"`
+	Moved []string `protobuf:"bytes,17,rep,name=moved,proto3" json:"moved,omitempty"`
 
 	// In the reply to SetMove: what the operator should know about the migration.
-	Warning string `protobuf:"bytes,18,opt,name=warning" json:"warning,omitempty"`
+	Warning string `protobuf:"bytes,18,opt,name=warning,proto3" json:"warning,omitempty"`
 
 	// In the reply to a dry run: where keys without a record start in each Set, as in ExportReply.
-	SourceUntouched    uint64   `protobuf:"varint,19,opt,name=source_untouched" json:"source_untouched,omitempty"`
-	SourceExemptSpaces []uint32 `protobuf:"varint,20,rep,packed,name=source_exempt_spaces" json:"source_exempt_spaces,omitempty"`
-	TargetUntouched    uint64   `protobuf:"varint,21,opt,name=target_untouched" json:"target_untouched,omitempty"`
-	TargetExemptSpaces []uint32 `protobuf:"varint,22,rep,packed,name=target_exempt_spaces" json:"target_exempt_spaces,omitempty"`
+	SourceUntouched    uint64   `protobuf:"varint,19,opt,name=source_untouched,proto3" json:"source_untouched,omitempty"`
+	SourceExemptSpaces []uint32 `protobuf:"varint,20,rep,packed,name=source_exempt_spaces,proto3" json:"source_exempt_spaces,omitempty"`
+	TargetUntouched    uint64   `protobuf:"varint,21,opt,name=target_untouched,proto3" json:"target_untouched,omitempty"`
+	TargetExemptSpaces []uint32 `protobuf:"varint,22,rep,packed,name=target_exempt_spaces,proto3" json:"target_exempt_spaces,omitempty"`
 }
 
 func (x *MoveStatus) Reset() { *x = MoveStatus{} }
@@ -632,24 +632,24 @@ func (x *MoveStatus) GetTargetExemptSpaces() []uint32 {
 
 // User is a login with its role and restrictions.
 type User struct {
-	Name string `protobuf:"bytes,1,opt,name=name" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 
 	// read, allocate, operate or admin; each role includes the previous ones.
-	Role string `protobuf:"bytes,2,opt,name=role" json:"role,omitempty"`
+	Role string `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
 
 	// Restrict the user to this space and to names with this prefix; empty for no restriction.
-	Space  string `protobuf:"bytes,3,opt,name=space" json:"space,omitempty"`
-	Prefix string `protobuf:"bytes,4,opt,name=prefix" json:"prefix,omitempty"`
+	Space  string `protobuf:"bytes,3,opt,name=space,proto3" json:"space,omitempty"`
+	Prefix string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
 
 	// The limit in quota units per second and node; 0 for no limit.
-	Rate uint32 `protobuf:"varint,5,opt,name=rate" json:"rate,omitempty"`
+	Rate uint32 `protobuf:"varint,5,opt,name=rate,proto3" json:"rate,omitempty"`
 
 	// SHA-256 of the token; empty for a user who logs in with a certificate. The caller
 	// generates the token and never sends it. Omitted from replies.
-	TokenHash []byte `protobuf:"bytes,6,opt,name=token_hash" json:"token_hash,omitempty"`
+	TokenHash []byte `protobuf:"bytes,6,opt,name=token_hash,proto3" json:"token_hash,omitempty"`
 
 	// In replies: the user has a token.
-	HasToken bool `protobuf:"varint,7,opt,name=has_token" json:"has_token,omitempty"`
+	HasToken bool `protobuf:"varint,7,opt,name=has_token,proto3" json:"has_token,omitempty"`
 }
 
 func (x *User) Reset() { *x = User{} }
@@ -708,10 +708,10 @@ func (x *User) GetHasToken() bool {
 }
 
 type UserAddRequest struct {
-	User *User `protobuf:"bytes,1,opt,name=user" json:"user,omitempty"`
+	User *User `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
 
 	// Instead of user: change an existing one.
-	Update *UserUpdate `protobuf:"bytes,2,opt,name=update" json:"update,omitempty"`
+	Update *UserUpdate `protobuf:"bytes,2,opt,name=update,proto3" json:"update,omitempty"`
 }
 
 func (x *UserAddRequest) Reset() { *x = UserAddRequest{} }
@@ -735,13 +735,13 @@ func (x *UserAddRequest) GetUpdate() *UserUpdate {
 }
 
 type UserUpdate struct {
-	User *User `protobuf:"bytes,1,opt,name=user" json:"user,omitempty"`
+	User *User `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
 
 	// Which of role, space, prefix, rate and token_hash to take from user. After a change of
 	// token_hash the former token stays valid, as the user NAME.old-token. The single field
 	// finish_rotation revokes the former token, and cancel_rotation the new one; both fail if
 	// token_hash is given and is not that of the token that stays.
-	Fields []string `protobuf:"bytes,2,rep,name=fields" json:"fields,omitempty"`
+	Fields []string `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty"`
 }
 
 func (x *UserUpdate) Reset() { *x = UserUpdate{} }
@@ -765,7 +765,7 @@ func (x *UserUpdate) GetFields() []string {
 }
 
 type UserRemoveRequest struct {
-	Name string `protobuf:"bytes,1,opt,name=name" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 }
 
 func (x *UserRemoveRequest) Reset() { *x = UserRemoveRequest{} }
@@ -782,7 +782,7 @@ func (x *UserRemoveRequest) GetName() string {
 }
 
 type UserChangeReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 }
 
 func (x *UserChangeReply) Reset() { *x = UserChangeReply{} }
@@ -808,8 +808,8 @@ func (x *UserListRequest) Marshal(in []byte) ([]byte, error) { return prutal.Mar
 func (x *UserListRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
 
 type UserListReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Users   []*User  `protobuf:"bytes,2,rep,name=users" json:"users,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Users   []*User  `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
 }
 
 func (x *UserListReply) Reset() { *x = UserListReply{} }
@@ -834,23 +834,23 @@ func (x *UserListReply) GetUsers() []*User {
 
 // Cutover describes the Redis server whose counters are moving to this cluster.
 type Cutover struct {
-	Id   string `protobuf:"bytes,1,opt,name=id" json:"id,omitempty"`
-	Addr string `protobuf:"bytes,2,opt,name=addr" json:"addr,omitempty"`
-	User string `protobuf:"bytes,3,opt,name=user" json:"user,omitempty"`
+	Id   string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Addr string `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`
+	User string `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
 
 	// Omitted from replies.
-	Password string `protobuf:"bytes,4,opt,name=password" json:"password,omitempty"`
-	Db       uint32 `protobuf:"varint,5,opt,name=db" json:"db,omitempty"`
-	Tls      bool   `protobuf:"varint,6,opt,name=tls" json:"tls,omitempty"`
+	Password string `protobuf:"bytes,4,opt,name=password,proto3" json:"password,omitempty"`
+	Db       uint32 `protobuf:"varint,5,opt,name=db,proto3" json:"db,omitempty"`
+	Tls      bool   `protobuf:"varint,6,opt,name=tls,proto3" json:"tls,omitempty"`
 
 	// Which keys, with * for any characters and ? for one.
-	Pattern string `protobuf:"bytes,7,opt,name=pattern" json:"pattern,omitempty"`
+	Pattern string `protobuf:"bytes,7,opt,name=pattern,proto3" json:"pattern,omitempty"`
 
 	// The space of the keys that are not uids.
-	Names string `protobuf:"bytes,8,opt,name=names" json:"names,omitempty"`
+	Names string `protobuf:"bytes,8,opt,name=names,proto3" json:"names,omitempty"`
 
 	// The certificates, in PEM, that verify the server; empty for the system's. Needs cluster version 4.
-	Ca string `protobuf:"bytes,9,opt,name=ca" json:"ca,omitempty"`
+	Ca string `protobuf:"bytes,9,opt,name=ca,proto3" json:"ca,omitempty"`
 }
 
 func (x *Cutover) Reset() { *x = Cutover{} }
@@ -923,7 +923,7 @@ func (x *Cutover) GetCa() string {
 }
 
 type CutoverBeginRequest struct {
-	Cutover *Cutover `protobuf:"bytes,1,opt,name=cutover" json:"cutover,omitempty"`
+	Cutover *Cutover `protobuf:"bytes,1,opt,name=cutover,proto3" json:"cutover,omitempty"`
 }
 
 func (x *CutoverBeginRequest) Reset() { *x = CutoverBeginRequest{} }
@@ -940,7 +940,7 @@ func (x *CutoverBeginRequest) GetCutover() *Cutover {
 }
 
 type CutoverEndRequest struct {
-	Id string `protobuf:"bytes,1,opt,name=id" json:"id,omitempty"`
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 }
 
 func (x *CutoverEndRequest) Reset() { *x = CutoverEndRequest{} }
@@ -966,10 +966,10 @@ func (x *CutoverGetRequest) Marshal(in []byte) ([]byte, error) { return prutal.M
 func (x *CutoverGetRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
 
 type CutoverGetReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 
 	// Unset if no cutover is running.
-	Cutover *Cutover `protobuf:"bytes,2,opt,name=cutover" json:"cutover,omitempty"`
+	Cutover *Cutover `protobuf:"bytes,2,opt,name=cutover,proto3" json:"cutover,omitempty"`
 }
 
 func (x *CutoverGetReply) Reset() { *x = CutoverGetReply{} }
@@ -994,10 +994,10 @@ func (x *CutoverGetReply) GetCutover() *Cutover {
 
 type EventsRequest struct {
 	// Only events with a higher number.
-	After uint64 `protobuf:"varint,1,opt,name=after" json:"after,omitempty"`
+	After uint64 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`
 
 	// Return at most this many of the newest events; 0 for all.
-	Limit uint32 `protobuf:"varint,2,opt,name=limit" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 }
 
 func (x *EventsRequest) Reset() { *x = EventsRequest{} }
@@ -1021,8 +1021,8 @@ func (x *EventsRequest) GetLimit() uint32 {
 }
 
 type EventsReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Events  []*Event `protobuf:"bytes,2,rep,name=events" json:"events,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Events  []*Event `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
 }
 
 func (x *EventsReply) Reset() { *x = EventsReply{} }
@@ -1048,25 +1048,25 @@ func (x *EventsReply) GetEvents() []*Event {
 // Event is an entry of the audit log.
 type Event struct {
 	// Grows by one from event to event.
-	Number uint64 `protobuf:"varint,1,opt,name=number" json:"number,omitempty"`
-	TimeMs uint64 `protobuf:"varint,2,opt,name=time_ms" json:"time_ms,omitempty"`
+	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	TimeMs uint64 `protobuf:"varint,2,opt,name=time_ms,proto3" json:"time_ms,omitempty"`
 
 	// What happened, as in "drain" or "node lost".
-	Kind string `protobuf:"bytes,3,opt,name=kind" json:"kind,omitempty"`
+	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 
 	// The Set that it happened in, and its subject: a node, user or migration.
-	Set   string `protobuf:"bytes,4,opt,name=set" json:"set,omitempty"`
-	About string `protobuf:"bytes,5,opt,name=about" json:"about,omitempty"`
+	Set   string `protobuf:"bytes,4,opt,name=set,proto3" json:"set,omitempty"`
+	About string `protobuf:"bytes,5,opt,name=about,proto3" json:"about,omitempty"`
 
 	// The requesting user and address; empty for automatic actions.
-	User string `protobuf:"bytes,6,opt,name=user" json:"user,omitempty"`
-	From string `protobuf:"bytes,7,opt,name=from" json:"from,omitempty"`
+	User string `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`
+	From string `protobuf:"bytes,7,opt,name=from,proto3" json:"from,omitempty"`
 
 	// The outcome or further details, as text; empty for plain success.
-	Detail string `protobuf:"bytes,8,opt,name=detail" json:"detail,omitempty"`
+	Detail string `protobuf:"bytes,8,opt,name=detail,proto3" json:"detail,omitempty"`
 
 	// It was refused, or failed.
-	Failed bool `protobuf:"varint,9,opt,name=failed" json:"failed,omitempty"`
+	Failed bool `protobuf:"varint,9,opt,name=failed,proto3" json:"failed,omitempty"`
 }
 
 func (x *Event) Reset() { *x = Event{} }

@@ -5,22 +5,22 @@ package seqpb
 import (
 	"context"
 
-	"github.com/cloudwego/prutal"
+	prutal "github.com/cloudwego/prutal"
 )
 
 type DirectoryRequest struct {
 	// The name of the cluster, which must match; the id too when it is not empty.
-	Cluster      string `protobuf:"bytes,1,opt,name=cluster" json:"cluster,omitempty"`
-	ClusterId    string `protobuf:"bytes,2,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	WaitVersion  uint64 `protobuf:"varint,3,opt,name=wait_version" json:"wait_version,omitempty"`
-	WaitMs       uint32 `protobuf:"varint,4,opt,name=wait_ms" json:"wait_ms,omitempty"`
-	UsersVersion uint64 `protobuf:"varint,5,opt,name=users_version" json:"users_version,omitempty"`
+	Cluster      string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	ClusterId    string `protobuf:"bytes,2,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	WaitVersion  uint64 `protobuf:"varint,3,opt,name=wait_version,proto3" json:"wait_version,omitempty"`
+	WaitMs       uint32 `protobuf:"varint,4,opt,name=wait_ms,proto3" json:"wait_ms,omitempty"`
+	UsersVersion uint64 `protobuf:"varint,5,opt,name=users_version,proto3" json:"users_version,omitempty"`
 
 	// The highest cluster version that the caller supports; 0 means 1.
-	MaxVersion uint32 `protobuf:"varint,6,opt,name=max_version" json:"max_version,omitempty"`
+	MaxVersion uint32 `protobuf:"varint,6,opt,name=max_version,proto3" json:"max_version,omitempty"`
 
 	// Only a leader that has confirmed its leadership may answer.
-	Linearizable bool `protobuf:"varint,7,opt,name=linearizable" json:"linearizable,omitempty"`
+	Linearizable bool `protobuf:"varint,7,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
 }
 
 func (x *DirectoryRequest) Reset() { *x = DirectoryRequest{} }
@@ -79,22 +79,22 @@ func (x *DirectoryRequest) GetLinearizable() bool {
 }
 
 type DirectoryReply struct {
-	Refusal   *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Cluster   string   `protobuf:"bytes,2,opt,name=cluster" json:"cluster,omitempty"`
-	ClusterId string   `protobuf:"bytes,3,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	Spaces    []*Space `protobuf:"bytes,4,rep,name=spaces" json:"spaces,omitempty"`
+	Refusal   *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Cluster   string   `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	ClusterId string   `protobuf:"bytes,3,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	Spaces    []*Space `protobuf:"bytes,4,rep,name=spaces,proto3" json:"spaces,omitempty"`
 
 	// The encoding of sets.Directory's published part (map, Sets, their stores).
-	Published []byte `protobuf:"bytes,5,opt,name=published" json:"published,omitempty"`
+	Published []byte `protobuf:"bytes,5,opt,name=published,proto3" json:"published,omitempty"`
 
 	// The user list, in the encoding of internal/access; empty: there are no users.
-	Users []byte `protobuf:"bytes,6,opt,name=users" json:"users,omitempty"`
+	Users []byte `protobuf:"bytes,6,opt,name=users,proto3" json:"users,omitempty"`
 
 	// The directory Set's cluster version; 0 means 1.
-	ClusterVersion uint32 `protobuf:"varint,7,opt,name=cluster_version" json:"cluster_version,omitempty"`
+	ClusterVersion uint32 `protobuf:"varint,7,opt,name=cluster_version,proto3" json:"cluster_version,omitempty"`
 
 	// The directory Set is closed, so its map may be incomplete or stale.
-	Closed bool `protobuf:"varint,8,opt,name=closed" json:"closed,omitempty"`
+	Closed bool `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`
 }
 
 func (x *DirectoryReply) Reset() { *x = DirectoryReply{} }
@@ -160,9 +160,9 @@ func (x *DirectoryReply) GetClosed() bool {
 }
 
 type SetCommandRequest struct {
-	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	Set       string `protobuf:"bytes,2,opt,name=set" json:"set,omitempty"`
-	Command   []byte `protobuf:"bytes,3,opt,name=command" json:"command,omitempty"`
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	Set       string `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
+	Command   []byte `protobuf:"bytes,3,opt,name=command,proto3" json:"command,omitempty"`
 }
 
 func (x *SetCommandRequest) Reset() { *x = SetCommandRequest{} }
@@ -193,11 +193,11 @@ func (x *SetCommandRequest) GetCommand() []byte {
 }
 
 type SetCommandReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Outcome []byte   `protobuf:"bytes,2,opt,name=outcome" json:"outcome,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Outcome []byte   `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"`
 
 	// As in ExecuteReply.
-	CallersWaiting bool `protobuf:"varint,3,opt,name=callers_waiting" json:"callers_waiting,omitempty"`
+	CallersWaiting bool `protobuf:"varint,3,opt,name=callers_waiting,proto3" json:"callers_waiting,omitempty"`
 }
 
 func (x *SetCommandReply) Reset() { *x = SetCommandReply{} }
@@ -228,26 +228,26 @@ func (x *SetCommandReply) GetCallersWaiting() bool {
 }
 
 type ExportRequest struct {
-	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	Set       string `protobuf:"bytes,2,opt,name=set" json:"set,omitempty"`
-	Range     *Range `protobuf:"bytes,3,opt,name=range" json:"range,omitempty"`
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	Set       string `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
+	Range     *Range `protobuf:"bytes,3,opt,name=range,proto3" json:"range,omitempty"`
 
 	// Resume after this key; if unset, start at the beginning of the range.
-	After *KeyRef `protobuf:"bytes,4,opt,name=after" json:"after,omitempty"`
-	Limit uint32  `protobuf:"varint,5,opt,name=limit" json:"limit,omitempty"`
+	After *KeyRef `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
+	Limit uint32  `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 
 	// Return only the count and checksum of the records.
-	Digests bool `protobuf:"varint,6,opt,name=digests" json:"digests,omitempty"`
+	Digests bool `protobuf:"varint,6,opt,name=digests,proto3" json:"digests,omitempty"`
 
 	// Return only the count, which is much cheaper.
-	CountOnly bool `protobuf:"varint,8,opt,name=count_only" json:"count_only,omitempty"`
+	CountOnly bool `protobuf:"varint,8,opt,name=count_only,proto3" json:"count_only,omitempty"`
 
 	// Return the range's request IDs instead of its records, from this position in the Set's list of them.
-	RequestIds     bool   `protobuf:"varint,10,opt,name=request_ids" json:"request_ids,omitempty"`
-	RequestIdsFrom uint64 `protobuf:"varint,11,opt,name=request_ids_from" json:"request_ids_from,omitempty"`
+	RequestIds     bool   `protobuf:"varint,10,opt,name=request_ids,proto3" json:"request_ids,omitempty"`
+	RequestIdsFrom uint64 `protobuf:"varint,11,opt,name=request_ids_from,proto3" json:"request_ids_from,omitempty"`
 
 	// Must be set with request_ids, to show that the caller reads generated_ids.
-	GeneratedApart bool `protobuf:"varint,12,opt,name=generated_apart" json:"generated_apart,omitempty"`
+	GeneratedApart bool `protobuf:"varint,12,opt,name=generated_apart,proto3" json:"generated_apart,omitempty"`
 }
 
 func (x *ExportRequest) Reset() { *x = ExportRequest{} }
@@ -327,36 +327,36 @@ func (x *ExportRequest) GetGeneratedApart() bool {
 }
 
 type ExportReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 
 	// Records in the encoding of storesvr/state, as they are to be imported.
-	Records []byte `protobuf:"bytes,2,opt,name=records" json:"records,omitempty"`
-	Count   uint32 `protobuf:"varint,3,opt,name=count" json:"count,omitempty"`
+	Records []byte `protobuf:"bytes,2,opt,name=records,proto3" json:"records,omitempty"`
+	Count   uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 
 	// The last key of the page, and whether the range ends with it.
-	Last *KeyRef `protobuf:"bytes,4,opt,name=last" json:"last,omitempty"`
-	Done bool    `protobuf:"varint,5,opt,name=done" json:"done,omitempty"`
+	Last *KeyRef `protobuf:"bytes,4,opt,name=last,proto3" json:"last,omitempty"`
+	Done bool    `protobuf:"varint,5,opt,name=done,proto3" json:"done,omitempty"`
 
 	// The checksum of the whole page.
-	Checksum uint64 `protobuf:"varint,7,opt,name=checksum" json:"checksum,omitempty"`
+	Checksum uint64 `protobuf:"varint,7,opt,name=checksum,proto3" json:"checksum,omitempty"`
 
 	// The value of keys without a record in this Set. The target's must not be below the source's.
-	Untouched uint64 `protobuf:"varint,9,opt,name=untouched" json:"untouched,omitempty"`
+	Untouched uint64 `protobuf:"varint,9,opt,name=untouched,proto3" json:"untouched,omitempty"`
 
 	// With request_ids: the position to resume from, and since when (Unix ms) the Set's list is complete.
-	RequestIdsNext    uint64 `protobuf:"varint,10,opt,name=request_ids_next" json:"request_ids_next,omitempty"`
-	RequestIdsSinceMs int64  `protobuf:"varint,11,opt,name=request_ids_since_ms" json:"request_ids_since_ms,omitempty"`
+	RequestIdsNext    uint64 `protobuf:"varint,10,opt,name=request_ids_next,proto3" json:"request_ids_next,omitempty"`
+	RequestIdsSinceMs int64  `protobuf:"varint,11,opt,name=request_ids_since_ms,proto3" json:"request_ids_since_ms,omitempty"`
 
 	// With request_ids: the generated request IDs, which count includes and records does not.
-	GeneratedIds []byte `protobuf:"bytes,12,opt,name=generated_ids" json:"generated_ids,omitempty"`
+	GeneratedIds []byte `protobuf:"bytes,12,opt,name=generated_ids,proto3" json:"generated_ids,omitempty"`
 
 	// With request_ids, on the last page: the marks of the generated IDs that the Set has evicted,
 	// and the time (Unix ms) of the newest other ID that it has evicted.
-	EvictedMarks []byte `protobuf:"bytes,13,opt,name=evicted_marks" json:"evicted_marks,omitempty"`
-	EvictedMs    int64  `protobuf:"varint,14,opt,name=evicted_ms" json:"evicted_ms,omitempty"`
+	EvictedMarks []byte `protobuf:"bytes,13,opt,name=evicted_marks,proto3" json:"evicted_marks,omitempty"`
+	EvictedMs    int64  `protobuf:"varint,14,opt,name=evicted_ms,proto3" json:"evicted_ms,omitempty"`
 
 	// The IDs of the spaces to which untouched does not apply, because a restore took them from a file.
-	ExemptSpaces []uint32 `protobuf:"varint,15,rep,packed,name=exempt_spaces" json:"exempt_spaces,omitempty"`
+	ExemptSpaces []uint32 `protobuf:"varint,15,rep,packed,name=exempt_spaces,proto3" json:"exempt_spaces,omitempty"`
 }
 
 func (x *ExportReply) Reset() { *x = ExportReply{} }
@@ -457,15 +457,15 @@ func (x *ExportReply) GetExemptSpaces() []uint32 {
 }
 
 type PartStateRequest struct {
-	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	Set       string `protobuf:"bytes,2,opt,name=set" json:"set,omitempty"`
-	Move      uint64 `protobuf:"varint,3,opt,name=move" json:"move,omitempty"`
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	Set       string `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
+	Move      uint64 `protobuf:"varint,3,opt,name=move,proto3" json:"move,omitempty"`
 
 	// On the source: wait up to this long for all sessions to release the frozen range.
-	WaitMs uint32 `protobuf:"varint,4,opt,name=wait_ms" json:"wait_ms,omitempty"`
+	WaitMs uint32 `protobuf:"varint,4,opt,name=wait_ms,proto3" json:"wait_ms,omitempty"`
 
 	// Return only the called store's version and free space, even if it is a follower.
-	Local bool `protobuf:"varint,5,opt,name=local" json:"local,omitempty"`
+	Local bool `protobuf:"varint,5,opt,name=local,proto3" json:"local,omitempty"`
 }
 
 func (x *PartStateRequest) Reset() { *x = PartStateRequest{} }
@@ -510,44 +510,44 @@ func (x *PartStateRequest) GetLocal() bool {
 }
 
 type PartStateReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 
 	// The latest chunk of the migration that this Set knows; 0 for none.
-	Part uint32 `protobuf:"varint,2,opt,name=part" json:"part,omitempty"`
+	Part uint32 `protobuf:"varint,2,opt,name=part,proto3" json:"part,omitempty"`
 
 	// As source: "frozen", "sealed", "thawed", "gone"; as target: "importing",
 	// "active", "discarded"; "" for none.
-	Phase string `protobuf:"bytes,3,opt,name=phase" json:"phase,omitempty"`
+	Phase string `protobuf:"bytes,3,opt,name=phase,proto3" json:"phase,omitempty"`
 
 	// Sessions that have not released the frozen range yet.
-	Waiting uint32 `protobuf:"varint,4,opt,name=waiting" json:"waiting,omitempty"`
-	Ended   bool   `protobuf:"varint,5,opt,name=ended" json:"ended,omitempty"`
+	Waiting uint32 `protobuf:"varint,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Ended   bool   `protobuf:"varint,5,opt,name=ended,proto3" json:"ended,omitempty"`
 
 	// The version of the migration commands that the store supports.
-	Version uint32 `protobuf:"varint,6,opt,name=version" json:"version,omitempty"`
+	Version uint32 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
 
 	// Free bytes on its disk; 0 if unknown. Set only if move is 0.
-	FreeBytes uint64 `protobuf:"varint,7,opt,name=free_bytes" json:"free_bytes,omitempty"`
+	FreeBytes uint64 `protobuf:"varint,7,opt,name=free_bytes,proto3" json:"free_bytes,omitempty"`
 
 	// The ID of the answering store.
-	Store string `protobuf:"bytes,8,opt,name=store" json:"store,omitempty"`
+	Store string `protobuf:"bytes,8,opt,name=store,proto3" json:"store,omitempty"`
 
 	// The Set has no AllocSvr to serve migrated keys. Set only if move is 0.
-	Unserved bool `protobuf:"varint,9,opt,name=unserved" json:"unserved,omitempty"`
+	Unserved bool `protobuf:"varint,9,opt,name=unserved,proto3" json:"unserved,omitempty"`
 
 	// The Set's cluster version, and the highest one that this store supports; 0 means 1.
 	// Set only if move is 0.
-	ClusterVersion uint32 `protobuf:"varint,10,opt,name=cluster_version" json:"cluster_version,omitempty"`
-	MaxVersion     uint32 `protobuf:"varint,11,opt,name=max_version" json:"max_version,omitempty"`
+	ClusterVersion uint32 `protobuf:"varint,10,opt,name=cluster_version,proto3" json:"cluster_version,omitempty"`
+	MaxVersion     uint32 `protobuf:"varint,11,opt,name=max_version,proto3" json:"max_version,omitempty"`
 
 	// The Set is closed. Set only if move is 0.
-	Closed bool `protobuf:"varint,12,opt,name=closed" json:"closed,omitempty"`
+	Closed bool `protobuf:"varint,12,opt,name=closed,proto3" json:"closed,omitempty"`
 
 	// How many of free_bytes bulk work must leave free.
-	ReserveBytes uint64 `protobuf:"varint,13,opt,name=reserve_bytes" json:"reserve_bytes,omitempty"`
+	ReserveBytes uint64 `protobuf:"varint,13,opt,name=reserve_bytes,proto3" json:"reserve_bytes,omitempty"`
 
 	// Where the Set's keys without a record start. Set only if move is 0.
-	UnusedKeys *UnusedKeys `protobuf:"bytes,14,opt,name=unused_keys" json:"unused_keys,omitempty"`
+	UnusedKeys *UnusedKeys `protobuf:"bytes,14,opt,name=unused_keys,proto3" json:"unused_keys,omitempty"`
 }
 
 func (x *PartStateReply) Reset() { *x = PartStateReply{} }
@@ -656,8 +656,8 @@ func (x *PartStateReply) GetUnusedKeys() *UnusedKeys {
 
 type UnusedKeys struct {
 	// As in ExportReply.
-	Untouched    uint64   `protobuf:"varint,1,opt,name=untouched" json:"untouched,omitempty"`
-	ExemptSpaces []uint32 `protobuf:"varint,2,rep,packed,name=exempt_spaces" json:"exempt_spaces,omitempty"`
+	Untouched    uint64   `protobuf:"varint,1,opt,name=untouched,proto3" json:"untouched,omitempty"`
+	ExemptSpaces []uint32 `protobuf:"varint,2,rep,packed,name=exempt_spaces,proto3" json:"exempt_spaces,omitempty"`
 }
 
 func (x *UnusedKeys) Reset() { *x = UnusedKeys{} }
@@ -681,9 +681,9 @@ func (x *UnusedKeys) GetExemptSpaces() []uint32 {
 }
 
 type VerdictRequest struct {
-	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	Move      uint64 `protobuf:"varint,2,opt,name=move" json:"move,omitempty"`
-	Part      uint32 `protobuf:"varint,3,opt,name=part" json:"part,omitempty"`
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	Move      uint64 `protobuf:"varint,2,opt,name=move,proto3" json:"move,omitempty"`
+	Part      uint32 `protobuf:"varint,3,opt,name=part,proto3" json:"part,omitempty"`
 }
 
 func (x *VerdictRequest) Reset() { *x = VerdictRequest{} }
@@ -714,14 +714,14 @@ func (x *VerdictRequest) GetPart() uint32 {
 }
 
 type VerdictReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 
 	// "open", "committed" or "aborted"; "over" if the decision is no longer recorded, in
 	// which case the chunk was committed only if the map shows it.
-	Verdict string `protobuf:"bytes,2,opt,name=verdict" json:"verdict,omitempty"`
+	Verdict string `protobuf:"bytes,2,opt,name=verdict,proto3" json:"verdict,omitempty"`
 
 	// With committed and over: the resulting map, or a newer one (published, as in DirectoryReply).
-	Published []byte `protobuf:"bytes,3,opt,name=published" json:"published,omitempty"`
+	Published []byte `protobuf:"bytes,3,opt,name=published,proto3" json:"published,omitempty"`
 }
 
 func (x *VerdictReply) Reset() { *x = VerdictReply{} }

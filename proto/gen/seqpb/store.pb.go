@@ -4,9 +4,9 @@ package seqpb
 
 import (
 	"context"
-	"strconv"
+	strconv "strconv"
 
-	"github.com/cloudwego/prutal"
+	prutal "github.com/cloudwego/prutal"
 )
 
 type RefusalCode int32
@@ -73,9 +73,9 @@ func (x RefusalCode) String() string {
 
 // SessionUp has exactly one of its fields set.
 type SessionUp struct {
-	Hello     *Hello     `protobuf:"bytes,1,opt,name=hello" json:"hello,omitempty"`
-	Heartbeat *Heartbeat `protobuf:"bytes,2,opt,name=heartbeat" json:"heartbeat,omitempty"`
-	Leaving   *Leaving   `protobuf:"bytes,3,opt,name=leaving" json:"leaving,omitempty"`
+	Hello     *Hello     `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
+	Heartbeat *Heartbeat `protobuf:"bytes,2,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
+	Leaving   *Leaving   `protobuf:"bytes,3,opt,name=leaving,proto3" json:"leaving,omitempty"`
 }
 
 func (x *SessionUp) Reset() { *x = SessionUp{} }
@@ -106,42 +106,42 @@ func (x *SessionUp) GetLeaving() *Leaving {
 }
 
 type Hello struct {
-	Protocol uint32 `protobuf:"varint,1,opt,name=protocol" json:"protocol,omitempty"`
-	Cluster  string `protobuf:"bytes,2,opt,name=cluster" json:"cluster,omitempty"`
+	Protocol uint32 `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	Cluster  string `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
 
 	// Empty when the AllocSvr has not yet learned it.
-	ClusterId string `protobuf:"bytes,3,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	Node      string `protobuf:"bytes,4,opt,name=node" json:"node,omitempty"`
-	Addr      string `protobuf:"bytes,5,opt,name=addr" json:"addr,omitempty"`
-	RedisAddr string `protobuf:"bytes,6,opt,name=redis_addr" json:"redis_addr,omitempty"`
-	HttpAddr  string `protobuf:"bytes,7,opt,name=http_addr" json:"http_addr,omitempty"`
+	ClusterId string `protobuf:"bytes,3,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	Node      string `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
+	Addr      string `protobuf:"bytes,5,opt,name=addr,proto3" json:"addr,omitempty"`
+	RedisAddr string `protobuf:"bytes,6,opt,name=redis_addr,proto3" json:"redis_addr,omitempty"`
+	HttpAddr  string `protobuf:"bytes,7,opt,name=http_addr,proto3" json:"http_addr,omitempty"`
 
 	// The session to resume, from the arena; 0 for a new session.
-	ResumeSession     uint64 `protobuf:"varint,8,opt,name=resume_session" json:"resume_session,omitempty"`
-	ResumeIncarnation uint32 `protobuf:"varint,9,opt,name=resume_incarnation" json:"resume_incarnation,omitempty"`
-	Version           string `protobuf:"bytes,10,opt,name=version" json:"version,omitempty"`
+	ResumeSession     uint64 `protobuf:"varint,8,opt,name=resume_session,proto3" json:"resume_session,omitempty"`
+	ResumeIncarnation uint32 `protobuf:"varint,9,opt,name=resume_incarnation,proto3" json:"resume_incarnation,omitempty"`
+	Version           string `protobuf:"bytes,10,opt,name=version,proto3" json:"version,omitempty"`
 
 	// The bootstrap ID of the session's Set; empty if unknown.
-	Founding string `protobuf:"bytes,11,opt,name=founding" json:"founding,omitempty"`
+	Founding string `protobuf:"bytes,11,opt,name=founding,proto3" json:"founding,omitempty"`
 
 	// The arena's record of the session to resume: the last batch that may have been sent,
 	// the last one acknowledged, and the last heartbeat that may have been sent.
-	BatchSent  uint64 `protobuf:"varint,12,opt,name=batch_sent" json:"batch_sent,omitempty"`
-	BatchAcked uint64 `protobuf:"varint,13,opt,name=batch_acked" json:"batch_acked,omitempty"`
-	Heartbeat  uint64 `protobuf:"varint,14,opt,name=heartbeat" json:"heartbeat,omitempty"`
+	BatchSent  uint64 `protobuf:"varint,12,opt,name=batch_sent,proto3" json:"batch_sent,omitempty"`
+	BatchAcked uint64 `protobuf:"varint,13,opt,name=batch_acked,proto3" json:"batch_acked,omitempty"`
+	Heartbeat  uint64 `protobuf:"varint,14,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
 
 	// The credential of the session to resume, from its last Welcome.
-	Pass []byte `protobuf:"bytes,16,opt,name=pass" json:"pass,omitempty"`
+	Pass []byte `protobuf:"bytes,16,opt,name=pass,proto3" json:"pass,omitempty"`
 
 	// The process has just started and has not received a Welcome yet.
-	Started bool `protobuf:"varint,17,opt,name=started" json:"started,omitempty"`
+	Started bool `protobuf:"varint,17,opt,name=started,proto3" json:"started,omitempty"`
 
 	// The highest cluster version that this binary supports; 0 means 1.
-	MaxVersion uint32 `protobuf:"varint,18,opt,name=max_version" json:"max_version,omitempty"`
+	MaxVersion uint32 `protobuf:"varint,18,opt,name=max_version,proto3" json:"max_version,omitempty"`
 
 	// If not 0, this is only a claim: the process is still starting, and asks the leader not to expire
 	// the session for up to this long.
-	ClaimMs uint32 `protobuf:"varint,19,opt,name=claim_ms" json:"claim_ms,omitempty"`
+	ClaimMs uint32 `protobuf:"varint,19,opt,name=claim_ms,proto3" json:"claim_ms,omitempty"`
 }
 
 func (x *Hello) Reset() { *x = Hello{} }
@@ -278,29 +278,29 @@ func (x *Hello) GetClaimMs() uint32 {
 
 type Heartbeat struct {
 	// Echoed in the acknowledgement; grows by one.
-	Number uint64 `protobuf:"varint,1,opt,name=number" json:"number,omitempty"`
+	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 
 	// The version of the last directive that the AllocSvr has applied.
-	Directive uint64 `protobuf:"varint,2,opt,name=directive" json:"directive,omitempty"`
+	Directive uint64 `protobuf:"varint,2,opt,name=directive,proto3" json:"directive,omitempty"`
 
 	// Load: totals, and per owned section with any keys.
-	Keys        uint64    `protobuf:"varint,3,opt,name=keys" json:"keys,omitempty"`
-	Rate        float64   `protobuf:"fixed64,4,opt,name=rate" json:"rate,omitempty"`
-	Section     []uint32  `protobuf:"varint,5,rep,packed,name=section" json:"section,omitempty"`
-	SectionKeys []uint64  `protobuf:"varint,6,rep,packed,name=section_keys" json:"section_keys,omitempty"`
-	SectionRate []float32 `protobuf:"fixed32,7,rep,packed,name=section_rate" json:"section_rate,omitempty"`
-	MapVersion  uint64    `protobuf:"varint,8,opt,name=map_version" json:"map_version,omitempty"`
-	SetVersion  uint64    `protobuf:"varint,9,opt,name=set_version" json:"set_version,omitempty"`
+	Keys        uint64    `protobuf:"varint,3,opt,name=keys,proto3" json:"keys,omitempty"`
+	Rate        float64   `protobuf:"fixed64,4,opt,name=rate,proto3" json:"rate,omitempty"`
+	Section     []uint32  `protobuf:"varint,5,rep,packed,name=section,proto3" json:"section,omitempty"`
+	SectionKeys []uint64  `protobuf:"varint,6,rep,packed,name=section_keys,proto3" json:"section_keys,omitempty"`
+	SectionRate []float32 `protobuf:"fixed32,7,rep,packed,name=section_rate,proto3" json:"section_rate,omitempty"`
+	MapVersion  uint64    `protobuf:"varint,8,opt,name=map_version,proto3" json:"map_version,omitempty"`
+	SetVersion  uint64    `protobuf:"varint,9,opt,name=set_version,proto3" json:"set_version,omitempty"`
 
 	// The step policy of each space.
-	Steps []*SpaceSteps `protobuf:"bytes,10,rep,name=steps" json:"steps,omitempty"`
+	Steps []*SpaceSteps `protobuf:"bytes,10,rep,name=steps,proto3" json:"steps,omitempty"`
 
 	// The smoothed latency of a batch of reservations and releases; 0 before the first.
-	StoreMs float64     `protobuf:"fixed64,11,opt,name=store_ms" json:"store_ms,omitempty"`
-	Report  *NodeReport `protobuf:"bytes,12,opt,name=report" json:"report,omitempty"`
+	StoreMs float64     `protobuf:"fixed64,11,opt,name=store_ms,proto3" json:"store_ms,omitempty"`
+	Report  *NodeReport `protobuf:"bytes,12,opt,name=report,proto3" json:"report,omitempty"`
 
 	// Only while it owns nothing: per section, the epoch in which it last owned it, or 0.
-	LastEpoch []uint64 `protobuf:"varint,15,rep,packed,name=last_epoch" json:"last_epoch,omitempty"`
+	LastEpoch []uint64 `protobuf:"varint,15,rep,packed,name=last_epoch,proto3" json:"last_epoch,omitempty"`
 }
 
 func (x *Heartbeat) Reset() { *x = Heartbeat{} }
@@ -404,84 +404,80 @@ func (x *Heartbeat) GetLastEpoch() []uint64 {
 // The leader copies it into the status unchanged.
 type NodeReport struct {
 	// When the node's certificate and its CA expire (Unix ms); 0 without TLS.
-	CertExpiryMs int64 `protobuf:"varint,1,opt,name=cert_expiry_ms" json:"cert_expiry_ms,omitempty"`
-	CaExpiryMs   int64 `protobuf:"varint,2,opt,name=ca_expiry_ms" json:"ca_expiry_ms,omitempty"`
+	CertExpiryMs int64 `protobuf:"varint,1,opt,name=cert_expiry_ms,proto3" json:"cert_expiry_ms,omitempty"`
+	CaExpiryMs   int64 `protobuf:"varint,2,opt,name=ca_expiry_ms,proto3" json:"ca_expiry_ms,omitempty"`
 
 	// The arena is at its limit and eviction frees nothing.
-	ArenaFull bool `protobuf:"varint,3,opt,name=arena_full" json:"arena_full,omitempty"`
+	ArenaFull bool `protobuf:"varint,3,opt,name=arena_full,proto3" json:"arena_full,omitempty"`
 
 	// The arena's file was deleted or replaced.
-	ArenaDeleted    bool  `protobuf:"varint,4,opt,name=arena_deleted" json:"arena_deleted,omitempty"`
-	ArenaLimitBytes int64 `protobuf:"varint,5,opt,name=arena_limit_bytes" json:"arena_limit_bytes,omitempty"`
-
-	// What the keys of resident spaces take of the arena, and what keys may take before some are evicted.
-	ArenaResidentBytes int64 `protobuf:"varint,6,opt,name=arena_resident_bytes" json:"arena_resident_bytes,omitempty"`
-	ArenaCapacityBytes int64 `protobuf:"varint,7,opt,name=arena_capacity_bytes" json:"arena_capacity_bytes,omitempty"`
+	ArenaDeleted    bool  `protobuf:"varint,4,opt,name=arena_deleted,proto3" json:"arena_deleted,omitempty"`
+	ArenaLimitBytes int64 `protobuf:"varint,5,opt,name=arena_limit_bytes,proto3" json:"arena_limit_bytes,omitempty"`
 
 	// The configured deduplication window, and what early eviction leaves of it.
-	RequestWindowMs          int64 `protobuf:"varint,30,opt,name=request_window_ms" json:"request_window_ms,omitempty"`
-	RequestWindowEffectiveMs int64 `protobuf:"varint,31,opt,name=request_window_effective_ms" json:"request_window_effective_ms,omitempty"`
+	RequestWindowMs          int64 `protobuf:"varint,30,opt,name=request_window_ms,proto3" json:"request_window_ms,omitempty"`
+	RequestWindowEffectiveMs int64 `protobuf:"varint,31,opt,name=request_window_effective_ms,proto3" json:"request_window_effective_ms,omitempty"`
 
 	// Why the node refuses the keys of a running cutover; empty if it serves them.
-	CutoverFailure string `protobuf:"bytes,10,opt,name=cutover_failure" json:"cutover_failure,omitempty"`
+	CutoverFailure string `protobuf:"bytes,10,opt,name=cutover_failure,proto3" json:"cutover_failure,omitempty"`
 
 	// AllocSvr: the last ExecuteReply.growth, which tells stale stores how far behind they are.
-	Growth uint64 `protobuf:"varint,20,opt,name=growth" json:"growth,omitempty"`
+	Growth uint64 `protobuf:"varint,20,opt,name=growth,proto3" json:"growth,omitempty"`
 
 	// Store: it knows a backup that covers the Set, or why the newest one does not.
-	BackupCovers   bool   `protobuf:"varint,21,opt,name=backup_covers" json:"backup_covers,omitempty"`
-	BackupOutdated string `protobuf:"bytes,22,opt,name=backup_outdated" json:"backup_outdated,omitempty"`
+	BackupCovers   bool   `protobuf:"varint,21,opt,name=backup_covers,proto3" json:"backup_covers,omitempty"`
+	BackupOutdated string `protobuf:"bytes,22,opt,name=backup_outdated,proto3" json:"backup_outdated,omitempty"`
 
 	// Store: the interval of its scheduled backups, 0 without any; the age of the newest;
 	// and why the last attempt failed, or that the newest file is gone.
-	BackupEveryMs uint64 `protobuf:"varint,50,opt,name=backup_every_ms" json:"backup_every_ms,omitempty"`
-	BackupAgeMs   uint64 `protobuf:"varint,51,opt,name=backup_age_ms" json:"backup_age_ms,omitempty"`
-	BackupFailure string `protobuf:"bytes,52,opt,name=backup_failure" json:"backup_failure,omitempty"`
+	BackupEveryMs uint64 `protobuf:"varint,50,opt,name=backup_every_ms,proto3" json:"backup_every_ms,omitempty"`
+	BackupAgeMs   uint64 `protobuf:"varint,51,opt,name=backup_age_ms,proto3" json:"backup_age_ms,omitempty"`
+	BackupFailure string `protobuf:"bytes,52,opt,name=backup_failure,proto3" json:"backup_failure,omitempty"`
 
 	// Store: the folder to which it uploads its backups, and the age of its newest one there; 0 for none.
-	UploadUrl   string `protobuf:"bytes,54,opt,name=upload_url" json:"upload_url,omitempty"`
-	UploadAgeMs uint64 `protobuf:"varint,55,opt,name=upload_age_ms" json:"upload_age_ms,omitempty"`
+	UploadUrl   string `protobuf:"bytes,54,opt,name=upload_url,proto3" json:"upload_url,omitempty"`
+	UploadAgeMs uint64 `protobuf:"varint,55,opt,name=upload_age_ms,proto3" json:"upload_age_ms,omitempty"`
 
 	// Store: a file of its data directory that was deleted or replaced while it runs.
-	DataMissing string `protobuf:"bytes,53,opt,name=data_missing" json:"data_missing,omitempty"`
+	DataMissing string `protobuf:"bytes,53,opt,name=data_missing,proto3" json:"data_missing,omitempty"`
 
 	// Store: how long ago it last sent an AllocSvr to the current leader, at least 1; 0 for never.
-	RedirectedMsAgo uint64 `protobuf:"varint,60,opt,name=redirected_ms_ago" json:"redirected_ms_ago,omitempty"`
+	RedirectedMsAgo uint64 `protobuf:"varint,60,opt,name=redirected_ms_ago,proto3" json:"redirected_ms_ago,omitempty"`
 
 	// Why the certificate files on disk were refused; empty if they are in use.
-	CertRefused string `protobuf:"bytes,61,opt,name=cert_refused" json:"cert_refused,omitempty"`
+	CertRefused string `protobuf:"bytes,61,opt,name=cert_refused,proto3" json:"cert_refused,omitempty"`
 
 	// Store: a space that its configuration declares exact, but that is ordinary or missing.
-	SpaceUnmet string `protobuf:"bytes,70,opt,name=space_unmet" json:"space_unmet,omitempty"`
+	SpaceUnmet string `protobuf:"bytes,70,opt,name=space_unmet,proto3" json:"space_unmet,omitempty"`
 
 	// AllocSvr: the nodes whose Redis port it cannot reach, separated by commas. A list would make
 	// the Go type incomparable.
-	RedisUnreachable string `protobuf:"bytes,90,opt,name=redis_unreachable" json:"redis_unreachable,omitempty"`
+	RedisUnreachable string `protobuf:"bytes,90,opt,name=redis_unreachable,proto3" json:"redis_unreachable,omitempty"`
 
 	// AllocSvr: its setting redis_databases, or "unset". Empty without a Redis port.
-	RedisDatabases string `protobuf:"bytes,92,opt,name=redis_databases" json:"redis_databases,omitempty"`
+	RedisDatabases string `protobuf:"bytes,92,opt,name=redis_databases,proto3" json:"redis_databases,omitempty"`
 
 	// AllocSvr: who is at a limit on watches, and what they hold; empty if nobody is.
-	WatchLimits string `protobuf:"bytes,91,opt,name=watch_limits" json:"watch_limits,omitempty"`
+	WatchLimits string `protobuf:"bytes,91,opt,name=watch_limits,proto3" json:"watch_limits,omitempty"`
 
 	// AllocSvr: the largest source of an overload; empty if there is no overload.
-	OverloadedBy string `protobuf:"bytes,95,opt,name=overloaded_by" json:"overloaded_by,omitempty"`
+	OverloadedBy string `protobuf:"bytes,95,opt,name=overloaded_by,proto3" json:"overloaded_by,omitempty"`
 
 	// Store: how long a write to its Raft log usually takes.
-	LogWriteUs uint64 `protobuf:"varint,100,opt,name=log_write_us" json:"log_write_us,omitempty"`
+	LogWriteUs uint64 `protobuf:"varint,100,opt,name=log_write_us,proto3" json:"log_write_us,omitempty"`
 
 	// Store: how long the current write has taken, if that is long enough to call the disk stalled.
-	DiskStalledMs uint64 `protobuf:"varint,101,opt,name=disk_stalled_ms" json:"disk_stalled_ms,omitempty"`
+	DiskStalledMs uint64 `protobuf:"varint,101,opt,name=disk_stalled_ms,proto3" json:"disk_stalled_ms,omitempty"`
 
 	// Store: every write of the last seconds was slow.
-	DiskSlow bool `protobuf:"varint,102,opt,name=disk_slow" json:"disk_slow,omitempty"`
+	DiskSlow bool `protobuf:"varint,102,opt,name=disk_slow,proto3" json:"disk_slow,omitempty"`
 
 	// Store: the free bytes on its disk, 0 if unknown, and how many of them bulk work must leave free.
-	DiskFreeBytes    uint64 `protobuf:"varint,110,opt,name=disk_free_bytes" json:"disk_free_bytes,omitempty"`
-	DiskReserveBytes uint64 `protobuf:"varint,111,opt,name=disk_reserve_bytes" json:"disk_reserve_bytes,omitempty"`
+	DiskFreeBytes    uint64 `protobuf:"varint,110,opt,name=disk_free_bytes,proto3" json:"disk_free_bytes,omitempty"`
+	DiskReserveBytes uint64 `protobuf:"varint,111,opt,name=disk_reserve_bytes,proto3" json:"disk_reserve_bytes,omitempty"`
 
 	// Store: it is the Raft leader, but does not act until it has listed the bucket; with the cause and the remedy.
-	WaitsForBucket string `protobuf:"bytes,120,opt,name=waits_for_bucket" json:"waits_for_bucket,omitempty"`
+	WaitsForBucket string `protobuf:"bytes,120,opt,name=waits_for_bucket,proto3" json:"waits_for_bucket,omitempty"`
 }
 
 func (x *NodeReport) Reset() { *x = NodeReport{} }
@@ -521,20 +517,6 @@ func (x *NodeReport) GetArenaDeleted() bool {
 func (x *NodeReport) GetArenaLimitBytes() int64 {
 	if x != nil {
 		return x.ArenaLimitBytes
-	}
-	return 0
-}
-
-func (x *NodeReport) GetArenaResidentBytes() int64 {
-	if x != nil {
-		return x.ArenaResidentBytes
-	}
-	return 0
-}
-
-func (x *NodeReport) GetArenaCapacityBytes() int64 {
-	if x != nil {
-		return x.ArenaCapacityBytes
 	}
 	return 0
 }
@@ -716,23 +698,20 @@ func (x *NodeReport) GetWaitsForBucket() string {
 
 // SpaceSteps describes one space's step policy and its reservation counts.
 type SpaceSteps struct {
-	Space string `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
+	Space string `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
 
 	// Adaptive steps range from min to max and aim to last target_ms. A fixed step is min.
-	Adaptive bool   `protobuf:"varint,2,opt,name=adaptive" json:"adaptive,omitempty"`
-	Min      uint64 `protobuf:"varint,3,opt,name=min" json:"min,omitempty"`
-	Max      uint64 `protobuf:"varint,4,opt,name=max" json:"max,omitempty"`
-	TargetMs uint64 `protobuf:"varint,5,opt,name=target_ms" json:"target_ms,omitempty"`
+	Adaptive bool   `protobuf:"varint,2,opt,name=adaptive,proto3" json:"adaptive,omitempty"`
+	Min      uint64 `protobuf:"varint,3,opt,name=min,proto3" json:"min,omitempty"`
+	Max      uint64 `protobuf:"varint,4,opt,name=max,proto3" json:"max,omitempty"`
+	TargetMs uint64 `protobuf:"varint,5,opt,name=target_ms,proto3" json:"target_ms,omitempty"`
 
 	// The reservations since the session began, and their total size.
-	Raises  uint64 `protobuf:"varint,6,opt,name=raises" json:"raises,omitempty"`
-	Numbers uint64 `protobuf:"varint,7,opt,name=numbers" json:"numbers,omitempty"`
+	Raises  uint64 `protobuf:"varint,6,opt,name=raises,proto3" json:"raises,omitempty"`
+	Numbers uint64 `protobuf:"varint,7,opt,name=numbers,proto3" json:"numbers,omitempty"`
 
 	// The space's keys stay in memory while they are idle.
-	Resident bool `protobuf:"varint,8,opt,name=resident" json:"resident,omitempty"`
-
-	// The space is resident, but has lost keys in the last minutes because the arena ran short.
-	Evicting bool `protobuf:"varint,9,opt,name=evicting" json:"evicting,omitempty"`
+	Resident bool `protobuf:"varint,8,opt,name=resident,proto3" json:"resident,omitempty"`
 }
 
 func (x *SpaceSteps) Reset() { *x = SpaceSteps{} }
@@ -797,17 +776,10 @@ func (x *SpaceSteps) GetResident() bool {
 	return false
 }
 
-func (x *SpaceSteps) GetEvicting() bool {
-	if x != nil {
-		return x.Evicting
-	}
-	return false
-}
-
 // Leaving asks that every section be moved away, since the process wants to
 // stop. The leader revokes all sections; when none is left it answers Goodbye.
 type Leaving struct {
-	Reason string `protobuf:"bytes,1,opt,name=reason" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 }
 
 func (x *Leaving) Reset() { *x = Leaving{} }
@@ -825,25 +797,25 @@ func (x *Leaving) GetReason() string {
 
 // SessionDown has at least one of its fields set.
 type SessionDown struct {
-	Welcome   *Welcome      `protobuf:"bytes,1,opt,name=welcome" json:"welcome,omitempty"`
-	Ack       *HeartbeatAck `protobuf:"bytes,2,opt,name=ack" json:"ack,omitempty"`
-	Directive *Directive    `protobuf:"bytes,3,opt,name=directive" json:"directive,omitempty"`
-	Routes    *RouteTable   `protobuf:"bytes,4,opt,name=routes" json:"routes,omitempty"`
-	Refusal   *Refusal      `protobuf:"bytes,5,opt,name=refusal" json:"refusal,omitempty"`
-	Goodbye   *Goodbye      `protobuf:"bytes,6,opt,name=goodbye" json:"goodbye,omitempty"`
+	Welcome   *Welcome      `protobuf:"bytes,1,opt,name=welcome,proto3" json:"welcome,omitempty"`
+	Ack       *HeartbeatAck `protobuf:"bytes,2,opt,name=ack,proto3" json:"ack,omitempty"`
+	Directive *Directive    `protobuf:"bytes,3,opt,name=directive,proto3" json:"directive,omitempty"`
+	Routes    *RouteTable   `protobuf:"bytes,4,opt,name=routes,proto3" json:"routes,omitempty"`
+	Refusal   *Refusal      `protobuf:"bytes,5,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Goodbye   *Goodbye      `protobuf:"bytes,6,opt,name=goodbye,proto3" json:"goodbye,omitempty"`
 
 	// The user list, in the encoding of internal/access: after the Welcome, when it has changed.
-	Users []byte `protobuf:"bytes,7,opt,name=users" json:"users,omitempty"`
+	Users []byte `protobuf:"bytes,7,opt,name=users,proto3" json:"users,omitempty"`
 
 	// Keys in the session's sections that were active when the previous owner's lease
 	// expired. The new owner may prefetch them.
-	Held []*KeyRef `protobuf:"bytes,8,rep,name=held" json:"held,omitempty"`
+	Held []*KeyRef `protobuf:"bytes,8,rep,name=held,proto3" json:"held,omitempty"`
 
 	// The Set's cluster version, with the Welcome and when it changes.
-	ClusterVersion uint32 `protobuf:"varint,9,opt,name=cluster_version" json:"cluster_version,omitempty"`
+	ClusterVersion uint32 `protobuf:"varint,9,opt,name=cluster_version,proto3" json:"cluster_version,omitempty"`
 
 	// The only answer to a claim that was accepted: when to repeat it.
-	ClaimAgainMs uint32 `protobuf:"varint,10,opt,name=claim_again_ms" json:"claim_again_ms,omitempty"`
+	ClaimAgainMs uint32 `protobuf:"varint,10,opt,name=claim_again_ms,proto3" json:"claim_again_ms,omitempty"`
 }
 
 func (x *SessionDown) Reset() { *x = SessionDown{} }
@@ -923,32 +895,32 @@ func (x *SessionDown) GetClaimAgainMs() uint32 {
 }
 
 type Welcome struct {
-	ClusterId   string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	Set         string `protobuf:"bytes,2,opt,name=set" json:"set,omitempty"`
-	Session     uint64 `protobuf:"varint,3,opt,name=session" json:"session,omitempty"`
-	Incarnation uint32 `protobuf:"varint,4,opt,name=incarnation" json:"incarnation,omitempty"`
-	Resumed     bool   `protobuf:"varint,5,opt,name=resumed" json:"resumed,omitempty"`
+	ClusterId   string `protobuf:"bytes,1,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	Set         string `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
+	Session     uint64 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"`
+	Incarnation uint32 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Resumed     bool   `protobuf:"varint,5,opt,name=resumed,proto3" json:"resumed,omitempty"`
 
 	// Why a resume was not granted, when one was asked for.
-	NotResumed  string   `protobuf:"bytes,6,opt,name=not_resumed" json:"not_resumed,omitempty"`
-	TtlMs       uint32   `protobuf:"varint,7,opt,name=ttl_ms" json:"ttl_ms,omitempty"`
-	MarginMs    uint32   `protobuf:"varint,8,opt,name=margin_ms" json:"margin_ms,omitempty"`
-	HeartbeatMs uint32   `protobuf:"varint,9,opt,name=heartbeat_ms" json:"heartbeat_ms,omitempty"`
-	Sections    uint32   `protobuf:"varint,10,opt,name=sections" json:"sections,omitempty"`
-	Spaces      []*Space `protobuf:"bytes,11,rep,name=spaces" json:"spaces,omitempty"`
+	NotResumed  string   `protobuf:"bytes,6,opt,name=not_resumed,proto3" json:"not_resumed,omitempty"`
+	TtlMs       uint32   `protobuf:"varint,7,opt,name=ttl_ms,proto3" json:"ttl_ms,omitempty"`
+	MarginMs    uint32   `protobuf:"varint,8,opt,name=margin_ms,proto3" json:"margin_ms,omitempty"`
+	HeartbeatMs uint32   `protobuf:"varint,9,opt,name=heartbeat_ms,proto3" json:"heartbeat_ms,omitempty"`
+	Sections    uint32   `protobuf:"varint,10,opt,name=sections,proto3" json:"sections,omitempty"`
+	Spaces      []*Space `protobuf:"bytes,11,rep,name=spaces,proto3" json:"spaces,omitempty"`
 
 	// The last batch sequence that the session had applied.
-	BatchSeq uint64 `protobuf:"varint,12,opt,name=batch_seq" json:"batch_seq,omitempty"`
-	Founding string `protobuf:"bytes,13,opt,name=founding" json:"founding,omitempty"`
+	BatchSeq uint64 `protobuf:"varint,12,opt,name=batch_seq,proto3" json:"batch_seq,omitempty"`
+	Founding string `protobuf:"bytes,13,opt,name=founding,proto3" json:"founding,omitempty"`
 
 	// As in SessionDown, so that it is known before anything is served. Empty: there are no users.
-	Users []byte `protobuf:"bytes,14,opt,name=users" json:"users,omitempty"`
+	Users []byte `protobuf:"bytes,14,opt,name=users,proto3" json:"users,omitempty"`
 
 	// The session's secret credential, which it sends with every batch.
-	Pass []byte `protobuf:"bytes,16,opt,name=pass" json:"pass,omitempty"`
+	Pass []byte `protobuf:"bytes,16,opt,name=pass,proto3" json:"pass,omitempty"`
 
 	// The leader's node name.
-	StoreId string `protobuf:"bytes,40,opt,name=store_id" json:"store_id,omitempty"`
+	StoreId string `protobuf:"bytes,40,opt,name=store_id,proto3" json:"store_id,omitempty"`
 }
 
 func (x *Welcome) Reset() { *x = Welcome{} }
@@ -1071,7 +1043,7 @@ func (x *Welcome) GetStoreId() string {
 
 // HeartbeatAck renews the lease from the send time of heartbeat `number`.
 type HeartbeatAck struct {
-	Number uint64 `protobuf:"varint,1,opt,name=number" json:"number,omitempty"`
+	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 }
 
 func (x *HeartbeatAck) Reset() { *x = HeartbeatAck{} }
@@ -1090,37 +1062,37 @@ func (x *HeartbeatAck) GetNumber() uint64 {
 // Directive lists all sections that the session owns and must release, so a
 // lost or repeated directive needs no recovery.
 type Directive struct {
-	Version uint64   `protobuf:"varint,1,opt,name=version" json:"version,omitempty"`
-	Section []uint32 `protobuf:"varint,2,rep,packed,name=section" json:"section,omitempty"`
-	Epoch   []uint64 `protobuf:"varint,3,rep,packed,name=epoch" json:"epoch,omitempty"`
+	Version uint64   `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	Section []uint32 `protobuf:"varint,2,rep,packed,name=section,proto3" json:"section,omitempty"`
+	Epoch   []uint64 `protobuf:"varint,3,rep,packed,name=epoch,proto3" json:"epoch,omitempty"`
 
 	// The owned sections to release now.
-	Revoke []uint32 `protobuf:"varint,4,rep,packed,name=revoke" json:"revoke,omitempty"`
+	Revoke []uint32 `protobuf:"varint,4,rep,packed,name=revoke,proto3" json:"revoke,omitempty"`
 
 	// For each of revoke: the session that it is planned to go to, and the epoch
 	// that it gets there; 0 and 0 while there is none. The plan may change.
-	NextSession []uint64 `protobuf:"varint,5,rep,packed,name=next_session" json:"next_session,omitempty"`
-	NextEpoch   []uint64 `protobuf:"varint,6,rep,packed,name=next_epoch" json:"next_epoch,omitempty"`
+	NextSession []uint64 `protobuf:"varint,5,rep,packed,name=next_session,proto3" json:"next_session,omitempty"`
+	NextEpoch   []uint64 `protobuf:"varint,6,rep,packed,name=next_epoch,proto3" json:"next_epoch,omitempty"`
 
 	// The addresses of the sessions in next_session, without duplicates.
-	Next []*NextOwner `protobuf:"bytes,7,rep,name=next" json:"next,omitempty"`
+	Next []*NextOwner `protobuf:"bytes,7,rep,name=next,proto3" json:"next,omitempty"`
 
 	// Ranges that are migrating out of this Set. The session must release its keys in
 	// them, and then send an OpVacate. A range that is no longer listed was either
 	// unfrozen or migrated; the Set map says which.
-	Frozen []*FrozenRange `protobuf:"bytes,8,rep,name=frozen" json:"frozen,omitempty"`
+	Frozen []*FrozenRange `protobuf:"bytes,8,rep,name=frozen,proto3" json:"frozen,omitempty"`
 
 	// For each of revoke: a permit that proves to the next owner that this session owned the section.
-	NextPermit [][]byte `protobuf:"bytes,11,rep,name=next_permit" json:"next_permit,omitempty"`
+	NextPermit [][]byte `protobuf:"bytes,11,rep,name=next_permit,proto3" json:"next_permit,omitempty"`
 
 	// Why the Set is closed, and how to reopen it; empty: it is open.
-	Closed string `protobuf:"bytes,10,opt,name=closed" json:"closed,omitempty"`
+	Closed string `protobuf:"bytes,10,opt,name=closed,proto3" json:"closed,omitempty"`
 
 	// The owned sections whose counters must be fetched and accepted before they are served.
-	Parcels []*Parcel `protobuf:"bytes,12,rep,name=parcels" json:"parcels,omitempty"`
+	Parcels []*Parcel `protobuf:"bytes,12,rep,name=parcels,proto3" json:"parcels,omitempty"`
 
 	// The owned sections that still have records of a lost owner, which the session may take over.
-	Lost []uint32 `protobuf:"varint,13,rep,packed,name=lost" json:"lost,omitempty"`
+	Lost []uint32 `protobuf:"varint,13,rep,packed,name=lost,proto3" json:"lost,omitempty"`
 }
 
 func (x *Directive) Reset() { *x = Directive{} }
@@ -1215,11 +1187,11 @@ func (x *Directive) GetLost() []uint32 {
 
 // Parcel announces the packed counters of a section.
 type Parcel struct {
-	Section uint32 `protobuf:"varint,1,opt,name=section" json:"section,omitempty"`
-	Parts   uint32 `protobuf:"varint,2,opt,name=parts" json:"parts,omitempty"`
+	Section uint32 `protobuf:"varint,1,opt,name=section,proto3" json:"section,omitempty"`
+	Parts   uint32 `protobuf:"varint,2,opt,name=parts,proto3" json:"parts,omitempty"`
 
 	// The size of the largest part.
-	PartBytes uint32 `protobuf:"varint,3,opt,name=part_bytes" json:"part_bytes,omitempty"`
+	PartBytes uint32 `protobuf:"varint,3,opt,name=part_bytes,proto3" json:"part_bytes,omitempty"`
 }
 
 func (x *Parcel) Reset() { *x = Parcel{} }
@@ -1251,9 +1223,9 @@ func (x *Parcel) GetPartBytes() uint32 {
 
 // FrozenRange is one chunk of a migration to another Set.
 type FrozenRange struct {
-	Move  uint64 `protobuf:"varint,1,opt,name=move" json:"move,omitempty"`
-	Part  uint32 `protobuf:"varint,2,opt,name=part" json:"part,omitempty"`
-	Range *Range `protobuf:"bytes,3,opt,name=range" json:"range,omitempty"`
+	Move  uint64 `protobuf:"varint,1,opt,name=move,proto3" json:"move,omitempty"`
+	Part  uint32 `protobuf:"varint,2,opt,name=part,proto3" json:"part,omitempty"`
+	Range *Range `protobuf:"bytes,3,opt,name=range,proto3" json:"range,omitempty"`
 }
 
 func (x *FrozenRange) Reset() { *x = FrozenRange{} }
@@ -1284,8 +1256,8 @@ func (x *FrozenRange) GetRange() *Range {
 }
 
 type NextOwner struct {
-	Session uint64 `protobuf:"varint,1,opt,name=session" json:"session,omitempty"`
-	Addr    string `protobuf:"bytes,2,opt,name=addr" json:"addr,omitempty"`
+	Session uint64 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Addr    string `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`
 }
 
 func (x *NextOwner) Reset() { *x = NextOwner{} }
@@ -1318,11 +1290,11 @@ func (x *Goodbye) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppe
 func (x *Goodbye) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
 
 type Refusal struct {
-	Code    RefusalCode `protobuf:"varint,1,opt,name=code" json:"code,omitempty"`
-	Message string      `protobuf:"bytes,2,opt,name=message" json:"message,omitempty"`
+	Code    RefusalCode `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"`
+	Message string      `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 
 	// The leader's RPC address where known.
-	Leader string `protobuf:"bytes,3,opt,name=leader" json:"leader,omitempty"`
+	Leader string `protobuf:"bytes,3,opt,name=leader,proto3" json:"leader,omitempty"`
 }
 
 func (x *Refusal) Reset() { *x = Refusal{} }
@@ -1355,17 +1327,17 @@ func (x *Refusal) GetLeader() string {
 // ExecuteRequest asks the leader to commit a batch of an AllocSvr's commands. It travels on the stream of
 // internal/wire/commitstream. The batch and its outcome are in the encoding of storesvr/state.
 type ExecuteRequest struct {
-	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	Batch     []byte `protobuf:"bytes,2,opt,name=batch" json:"batch,omitempty"`
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	Batch     []byte `protobuf:"bytes,2,opt,name=batch,proto3" json:"batch,omitempty"`
 
 	// The session's credential, from its Welcome.
-	Pass []byte `protobuf:"bytes,4,opt,name=pass" json:"pass,omitempty"`
+	Pass []byte `protobuf:"bytes,4,opt,name=pass,proto3" json:"pass,omitempty"`
 
 	// The bootstrap ID. In every request that has one, it is checked like cluster_id unless empty.
-	Founding string `protobuf:"bytes,3,opt,name=founding" json:"founding,omitempty"`
+	Founding string `protobuf:"bytes,3,opt,name=founding,proto3" json:"founding,omitempty"`
 
 	// How many of the batch's operations have a caller waiting for them.
-	Waiting uint32 `protobuf:"varint,5,opt,name=waiting" json:"waiting,omitempty"`
+	Waiting uint32 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
 }
 
 func (x *ExecuteRequest) Reset() { *x = ExecuteRequest{} }
@@ -1410,14 +1382,14 @@ func (x *ExecuteRequest) GetWaiting() uint32 {
 }
 
 type ExecuteReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Outcome []byte   `protobuf:"bytes,2,opt,name=outcome" json:"outcome,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Outcome []byte   `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"`
 
 	// The Set's total counter growth after the batch; 0 while the Set is closed.
-	Growth uint64 `protobuf:"varint,3,opt,name=growth" json:"growth,omitempty"`
+	Growth uint64 `protobuf:"varint,3,opt,name=growth,proto3" json:"growth,omitempty"`
 
 	// Callers of any AllocSvr have just waited for the stores, so bulk work should give way.
-	CallersWaiting bool `protobuf:"varint,4,opt,name=callers_waiting" json:"callers_waiting,omitempty"`
+	CallersWaiting bool `protobuf:"varint,4,opt,name=callers_waiting,proto3" json:"callers_waiting,omitempty"`
 }
 
 func (x *ExecuteReply) Reset() { *x = ExecuteReply{} }
@@ -1455,9 +1427,9 @@ func (x *ExecuteReply) GetCallersWaiting() bool {
 }
 
 type KeyRef struct {
-	Space uint32 `protobuf:"varint,1,opt,name=space" json:"space,omitempty"`
-	Hi    uint64 `protobuf:"varint,2,opt,name=hi" json:"hi,omitempty"`
-	Lo    uint64 `protobuf:"varint,3,opt,name=lo" json:"lo,omitempty"`
+	Space uint32 `protobuf:"varint,1,opt,name=space,proto3" json:"space,omitempty"`
+	Hi    uint64 `protobuf:"varint,2,opt,name=hi,proto3" json:"hi,omitempty"`
+	Lo    uint64 `protobuf:"varint,3,opt,name=lo,proto3" json:"lo,omitempty"`
 }
 
 func (x *KeyRef) Reset() { *x = KeyRef{} }
@@ -1488,21 +1460,21 @@ func (x *KeyRef) GetLo() uint64 {
 }
 
 type ReadRequest struct {
-	ClusterId string    `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	Keys      []*KeyRef `protobuf:"bytes,2,rep,name=keys" json:"keys,omitempty"`
-	Founding  string    `protobuf:"bytes,3,opt,name=founding" json:"founding,omitempty"`
+	ClusterId string    `protobuf:"bytes,1,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	Keys      []*KeyRef `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	Founding  string    `protobuf:"bytes,3,opt,name=founding,proto3" json:"founding,omitempty"`
 
 	// The caller need not own the keys. Those with a reservation are then listed in elsewhere.
-	AnyNode bool `protobuf:"varint,4,opt,name=any_node" json:"any_node,omitempty"`
+	AnyNode bool `protobuf:"varint,4,opt,name=any_node,proto3" json:"any_node,omitempty"`
 
 	// Selects the keys by a scan instead. The reply then has only `granted`.
-	Granted *GrantedScan `protobuf:"bytes,5,opt,name=granted" json:"granted,omitempty"`
+	Granted *GrantedScan `protobuf:"bytes,5,opt,name=granted,proto3" json:"granted,omitempty"`
 
 	// Also return the keys' gaps.
-	WithGaps bool `protobuf:"varint,10,opt,name=with_gaps" json:"with_gaps,omitempty"`
+	WithGaps bool `protobuf:"varint,10,opt,name=with_gaps,proto3" json:"with_gaps,omitempty"`
 
 	// Reads the change feed instead. The reply then has only `feed`, unless the leader is too old to have one.
-	Feed *FeedRequest `protobuf:"bytes,20,opt,name=feed" json:"feed,omitempty"`
+	Feed *FeedRequest `protobuf:"bytes,20,opt,name=feed,proto3" json:"feed,omitempty"`
 }
 
 func (x *ReadRequest) Reset() { *x = ReadRequest{} }
@@ -1563,10 +1535,10 @@ func (x *ReadRequest) GetFeed() *FeedRequest {
 // FeedRequest asks for the committed changes of the keys in exact spaces.
 type FeedRequest struct {
 	// FeedPage.position of the previous page, from any leader; 0 to start.
-	After uint64 `protobuf:"varint,1,opt,name=after" json:"after,omitempty"`
+	After uint64 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`
 
 	// How long the leader waits for a change before it returns an empty page.
-	WaitMs uint32 `protobuf:"varint,2,opt,name=wait_ms" json:"wait_ms,omitempty"`
+	WaitMs uint32 `protobuf:"varint,2,opt,name=wait_ms,proto3" json:"wait_ms,omitempty"`
 }
 
 func (x *FeedRequest) Reset() { *x = FeedRequest{} }
@@ -1591,16 +1563,16 @@ func (x *FeedRequest) GetWaitMs() uint32 {
 
 type FeedPage struct {
 	// The Raft index up to which the feed has been read.
-	Position uint64 `protobuf:"varint,1,opt,name=position" json:"position,omitempty"`
+	Position uint64 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
 
 	// The keys and their new values, in the encoding of internal/changefeed.
-	Changes []byte `protobuf:"bytes,2,opt,name=changes" json:"changes,omitempty"`
+	Changes []byte `protobuf:"bytes,2,opt,name=changes,proto3" json:"changes,omitempty"`
 
 	// The changes up to position are not available, so the caller must read its keys.
-	Restarted bool `protobuf:"varint,3,opt,name=restarted" json:"restarted,omitempty"`
+	Restarted bool `protobuf:"varint,3,opt,name=restarted,proto3" json:"restarted,omitempty"`
 
 	// There are more changes after position.
-	More bool `protobuf:"varint,4,opt,name=more" json:"more,omitempty"`
+	More bool `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
 }
 
 func (x *FeedPage) Reset() { *x = FeedPage{} }
@@ -1639,12 +1611,12 @@ func (x *FeedPage) GetMore() bool {
 
 // GrantedScan selects the keys of one space for which a session holds a reservation that follows a gap.
 type GrantedScan struct {
-	Session  uint64   `protobuf:"varint,1,opt,name=session" json:"session,omitempty"`
-	Space    uint32   `protobuf:"varint,2,opt,name=space" json:"space,omitempty"`
-	Sections []uint32 `protobuf:"varint,3,rep,packed,name=sections" json:"sections,omitempty"`
+	Session  uint64   `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Space    uint32   `protobuf:"varint,2,opt,name=space,proto3" json:"space,omitempty"`
+	Sections []uint32 `protobuf:"varint,3,rep,packed,name=sections,proto3" json:"sections,omitempty"`
 
 	// GrantedPage.next of the previous page; unset for the first.
-	After *KeyRef `protobuf:"bytes,4,opt,name=after" json:"after,omitempty"`
+	After *KeyRef `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
 }
 
 func (x *GrantedScan) Reset() { *x = GrantedScan{} }
@@ -1683,10 +1655,10 @@ func (x *GrantedScan) GetAfter() *KeyRef {
 
 type GrantedPage struct {
 	// The counters, in the encoding of storesvr/state/parcel.
-	Parts [][]byte `protobuf:"bytes,1,rep,name=parts" json:"parts,omitempty"`
+	Parts [][]byte `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
 
 	// Unset on the last page.
-	Next *KeyRef `protobuf:"bytes,2,opt,name=next" json:"next,omitempty"`
+	Next *KeyRef `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
 }
 
 func (x *GrantedPage) Reset() { *x = GrantedPage{} }
@@ -1710,26 +1682,26 @@ func (x *GrantedPage) GetNext() *KeyRef {
 }
 
 type ReadReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 
 	// Per key: the highest number that may have been issued by past epochs.
-	Value []uint64 `protobuf:"varint,2,rep,packed,name=value" json:"value,omitempty"`
+	Value []uint64 `protobuf:"varint,2,rep,packed,name=value,proto3" json:"value,omitempty"`
 
 	// Indices of keys that this Set cannot serve now: outside its ranges, or
 	// sealed for a migration. Their value is 0.
-	Elsewhere []uint32 `protobuf:"varint,3,rep,packed,name=elsewhere" json:"elsewhere,omitempty"`
+	Elsewhere []uint32 `protobuf:"varint,3,rep,packed,name=elsewhere,proto3" json:"elsewhere,omitempty"`
 
 	// As in CurrentReply.
-	Presence []uint32     `protobuf:"varint,4,rep,packed,name=presence" json:"presence,omitempty"`
-	Granted  *GrantedPage `protobuf:"bytes,5,opt,name=granted" json:"granted,omitempty"`
+	Presence []uint32     `protobuf:"varint,4,rep,packed,name=presence,proto3" json:"presence,omitempty"`
+	Granted  *GrantedPage `protobuf:"bytes,5,opt,name=granted,proto3" json:"granted,omitempty"`
 
 	// Set if gaps lists the keys' gaps, without their causes.
-	WithGaps bool   `protobuf:"varint,10,opt,name=with_gaps" json:"with_gaps,omitempty"`
-	Gaps     []*Gap `protobuf:"bytes,11,rep,name=gaps" json:"gaps,omitempty"`
+	WithGaps bool   `protobuf:"varint,10,opt,name=with_gaps,proto3" json:"with_gaps,omitempty"`
+	Gaps     []*Gap `protobuf:"bytes,11,rep,name=gaps,proto3" json:"gaps,omitempty"`
 
 	// As in ExecuteReply.
-	CallersWaiting bool      `protobuf:"varint,12,opt,name=callers_waiting" json:"callers_waiting,omitempty"`
-	Feed           *FeedPage `protobuf:"bytes,20,opt,name=feed" json:"feed,omitempty"`
+	CallersWaiting bool      `protobuf:"varint,12,opt,name=callers_waiting,proto3" json:"callers_waiting,omitempty"`
+	Feed           *FeedPage `protobuf:"bytes,20,opt,name=feed,proto3" json:"feed,omitempty"`
 }
 
 func (x *ReadReply) Reset() { *x = ReadReply{} }
@@ -1802,7 +1774,7 @@ func (x *ReadReply) GetFeed() *FeedPage {
 }
 
 type ReadGapsRequest struct {
-	Keys []*KeyRef `protobuf:"bytes,1,rep,name=keys" json:"keys,omitempty"`
+	Keys []*KeyRef `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
 }
 
 func (x *ReadGapsRequest) Reset() { *x = ReadGapsRequest{} }
@@ -1819,14 +1791,14 @@ func (x *ReadGapsRequest) GetKeys() []*KeyRef {
 }
 
 type ReadGapsReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Gaps    []*Gap   `protobuf:"bytes,2,rep,name=gaps" json:"gaps,omitempty"`
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Gaps    []*Gap   `protobuf:"bytes,2,rep,name=gaps,proto3" json:"gaps,omitempty"`
 
 	// This Set cannot serve one of the keys now, as in ReadReply; gaps is empty.
-	Elsewhere bool `protobuf:"varint,3,opt,name=elsewhere" json:"elsewhere,omitempty"`
+	Elsewhere bool `protobuf:"varint,3,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`
 
 	// Per key: its bound.
-	Bounds []uint64 `protobuf:"varint,4,rep,packed,name=bounds" json:"bounds,omitempty"`
+	Bounds []uint64 `protobuf:"varint,4,rep,packed,name=bounds,proto3" json:"bounds,omitempty"`
 }
 
 func (x *ReadGapsReply) Reset() { *x = ReadGapsReply{} }
@@ -1874,19 +1846,19 @@ func (x *FoundingRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(i
 
 // FoundingReply is empty if the store has not joined a Set yet.
 type FoundingReply struct {
-	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	Set       string `protobuf:"bytes,2,opt,name=set" json:"set,omitempty"`
-	Founding  string `protobuf:"bytes,3,opt,name=founding" json:"founding,omitempty"`
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	Set       string `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
+	Founding  string `protobuf:"bytes,3,opt,name=founding,proto3" json:"founding,omitempty"`
 
 	// The answering store.
-	Node     string `protobuf:"bytes,10,opt,name=node" json:"node,omitempty"`
-	RaftAddr string `protobuf:"bytes,11,opt,name=raft_addr" json:"raft_addr,omitempty"`
+	Node     string `protobuf:"bytes,10,opt,name=node,proto3" json:"node,omitempty"`
+	RaftAddr string `protobuf:"bytes,11,opt,name=raft_addr,proto3" json:"raft_addr,omitempty"`
 
 	// Set only by the leader.
-	Members *MemberList `protobuf:"bytes,12,opt,name=members" json:"members,omitempty"`
+	Members *MemberList `protobuf:"bytes,12,opt,name=members,proto3" json:"members,omitempty"`
 
 	// The store has a Raft log, even if it has applied none of it since it started.
-	HasLog bool `protobuf:"varint,13,opt,name=has_log" json:"has_log,omitempty"`
+	HasLog bool `protobuf:"varint,13,opt,name=has_log,proto3" json:"has_log,omitempty"`
 }
 
 func (x *FoundingReply) Reset() { *x = FoundingReply{} }
@@ -1946,8 +1918,8 @@ func (x *FoundingReply) GetHasLog() bool {
 
 // MemberList is the Raft configuration of a leader's term.
 type MemberList struct {
-	Term uint64    `protobuf:"varint,1,opt,name=term" json:"term,omitempty"`
-	List []*Member `protobuf:"bytes,2,rep,name=list" json:"list,omitempty"`
+	Term uint64    `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	List []*Member `protobuf:"bytes,2,rep,name=list,proto3" json:"list,omitempty"`
 }
 
 func (x *MemberList) Reset() { *x = MemberList{} }
@@ -1971,13 +1943,13 @@ func (x *MemberList) GetList() []*Member {
 }
 
 type Member struct {
-	Id       string `protobuf:"bytes,1,opt,name=id" json:"id,omitempty"`
-	RaftAddr string `protobuf:"bytes,2,opt,name=raft_addr" json:"raft_addr,omitempty"`
-	Addr     string `protobuf:"bytes,3,opt,name=addr" json:"addr,omitempty"`
-	Voter    bool   `protobuf:"varint,4,opt,name=voter" json:"voter,omitempty"`
+	Id       string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	RaftAddr string `protobuf:"bytes,2,opt,name=raft_addr,proto3" json:"raft_addr,omitempty"`
+	Addr     string `protobuf:"bytes,3,opt,name=addr,proto3" json:"addr,omitempty"`
+	Voter    bool   `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"`
 
 	// The newest generation token of its data directory that the leader has seen.
-	Generation string `protobuf:"bytes,5,opt,name=generation" json:"generation,omitempty"`
+	Generation string `protobuf:"bytes,5,opt,name=generation,proto3" json:"generation,omitempty"`
 }
 
 func (x *Member) Reset() { *x = Member{} }

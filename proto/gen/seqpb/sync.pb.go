@@ -5,18 +5,18 @@ package seqpb
 import (
 	"context"
 
-	"github.com/cloudwego/prutal"
+	prutal "github.com/cloudwego/prutal"
 )
 
 // DiffRequest names keys of one space: either uids or names, by the kind of the space.
 type DiffRequest struct {
 	// Empty: uid.
-	Space string   `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
-	Uids  []uint64 `protobuf:"varint,2,rep,packed,name=uids" json:"uids,omitempty"`
-	Names []string `protobuf:"bytes,3,rep,name=names" json:"names,omitempty"`
+	Space string   `protobuf:"bytes,1,opt,name=space,proto3" json:"space,omitempty"`
+	Uids  []uint64 `protobuf:"varint,2,rep,packed,name=uids,proto3" json:"uids,omitempty"`
+	Names []string `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`
 
 	// For each key, the last number that the reader has; 0 for none.
-	Last []uint64 `protobuf:"varint,4,rep,packed,name=last" json:"last,omitempty"`
+	Last []uint64 `protobuf:"varint,4,rep,packed,name=last,proto3" json:"last,omitempty"`
 }
 
 func (x *DiffRequest) Reset() { *x = DiffRequest{} }
@@ -55,8 +55,8 @@ func (x *DiffRequest) GetLast() []uint64 {
 
 type DiffReply struct {
 	// In the order of the keys. The entry of a key in failures is empty.
-	Differences []*Difference `protobuf:"bytes,1,rep,name=differences" json:"differences,omitempty"`
-	Failures    []*Failure    `protobuf:"bytes,2,rep,name=failures" json:"failures,omitempty"`
+	Differences []*Difference `protobuf:"bytes,1,rep,name=differences,proto3" json:"differences,omitempty"`
+	Failures    []*Failure    `protobuf:"bytes,2,rep,name=failures,proto3" json:"failures,omitempty"`
 }
 
 func (x *DiffReply) Reset() { *x = DiffReply{} }
@@ -81,20 +81,20 @@ func (x *DiffReply) GetFailures() []*Failure {
 
 type Difference struct {
 	// The last number issued.
-	Current uint64 `protobuf:"varint,1,opt,name=current" json:"current,omitempty"`
+	Current uint64 `protobuf:"varint,1,opt,name=current,proto3" json:"current,omitempty"`
 
 	// How many numbers follow last.
-	Missing uint64 `protobuf:"varint,2,opt,name=missing" json:"missing,omitempty"`
+	Missing uint64 `protobuf:"varint,2,opt,name=missing,proto3" json:"missing,omitempty"`
 
 	// How many of those lie in declared gaps; -1 if the stores did not answer in time.
 	// A gap may contain issued numbers, so an unread count is exact only if this is 0.
-	InHoles int64 `protobuf:"varint,3,opt,name=in_holes" json:"in_holes,omitempty"`
+	InHoles int64 `protobuf:"varint,3,opt,name=in_holes,proto3" json:"in_holes,omitempty"`
 
 	// How far last is above current.
-	Ahead uint64 `protobuf:"varint,4,opt,name=ahead" json:"ahead,omitempty"`
+	Ahead uint64 `protobuf:"varint,4,opt,name=ahead,proto3" json:"ahead,omitempty"`
 
 	// The key has no known use, and current is the floor that a restore gave all such keys.
-	Unused bool `protobuf:"varint,5,opt,name=unused" json:"unused,omitempty"`
+	Unused bool `protobuf:"varint,5,opt,name=unused,proto3" json:"unused,omitempty"`
 }
 
 func (x *Difference) Reset() { *x = Difference{} }

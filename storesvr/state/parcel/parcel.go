@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// LoadPercent is how much of an arena counters may fill before further parts are spilled.
+// LoadPercent is how full an arena may become before further parts are spilled.
 const LoadPercent = 90
 
 const (
