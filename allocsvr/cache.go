@@ -42,6 +42,17 @@ func cachedRoutes(cfg *Config, log *zap.Logger) (*router.Table, error) {
 	return t, nil
 }
 
+// routedStores returns the cluster ID and the stores of a node's Set, according to its routes. Only that Set has a
+// version there, because a node gets its routes from its own leader.
+func routedStores(t *router.Table) (clusterID string, addrs []string) {
+	for _, set := range t.Sets {
+		if set.Version > 0 {
+			return t.ClusterID, set.Stores
+		}
+	}
+	return "", nil
+}
+
 // ForgetRoutes deletes the cached routes of a stopped node. After a recovery, they may be those of an empty
 // cluster, which would mislead the clients until the node has a session.
 func ForgetRoutes(dataDir string) error {

@@ -119,7 +119,13 @@ func (c *claim) end() {
 func (c *claim) run(ctx context.Context) {
 	tried := sync.OnceFunc(func() { close(c.tried) })
 	defer tried()
-	for addrs := c.cfg.Stores; ctx.Err() == nil; {
+	stores := c.cfg.Stores
+	// The configured stores may have been replaced. A store of another Set refuses the claim.
+	if t, _ := cachedRoutes(c.cfg, zap.NewNop()); t != nil { // Start reports an unusable cache.
+		_, routed := routedStores(t)
+		stores = slices.Compact(slices.Sorted(slices.Values(slices.Concat(stores, routed))))
+	}
+	for addrs := stores; ctx.Err() == nil; {
 		a := c.askAll(ctx, addrs)
 		if a.outcome != claimUnanswered && claimOutcome(c.latest.Swap(uint32(a.outcome))) != a.outcome {
 			c.logAnswer(a)
@@ -134,7 +140,7 @@ func (c *claim) run(ctx context.Context) {
 		case a.leader != "" && !slices.Contains(addrs, a.leader):
 			addrs = append(slices.Clip(addrs), a.leader)
 		default:
-			addrs = c.cfg.Stores
+			addrs = stores
 			tried()
 			notify.Pause(ctx, claimRetry)
 		}

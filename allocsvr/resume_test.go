@@ -2,6 +2,7 @@ package allocsvr
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -155,4 +156,35 @@ func TestArenaOfAnUnknownFormatLeavesADeclaredGap(t *testing.T) {
 			r.wantGap(r.boot("a"))
 		})
 	}
+}
+
+func TestNodeFindsReplacedStoresInItsRoutes(t *testing.T) {
+	dir := t.TempDir()
+	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
+		// The fake's routes name store-1, at which the node arrives by the old address.
+		var replaced atomic.Bool
+		oldAddress := func(c *Config) {
+			dial := c.Dial
+			c.Stores, c.DataDir = []string{"old"}, dir
+			c.Dial = func(addr string) (StoreConn, error) {
+				if replaced.Load() == (addr == "old") {
+					return nil, errors.New("no such store")
+				}
+				return dial(addr)
+			}
+		}
+		n := r.boot("a", oldAddress)
+		n.wantNext(t, uid(1), 1)
+		replaced.Store(true)
+		time.Sleep(time.Minute)
+		n.Kill()
+
+		// The start takes longer than a lease, so only its claims keep the session.
+		resumption, err := Resume(n.cfg, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Second)
+		r.boot("a", oldAddress, func(c *Config) { c.Resumption = resumption }).wantNext(t, uid(1), 2)
+	})
 }

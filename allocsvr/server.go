@@ -143,10 +143,11 @@ func Start(cfg Config) (_ *Server, err error) {
 			Node: cfg.Node, Cluster: cfg.Cluster, Addr: cfg.Addr, RedisAddr: cfg.RedisAddr, HTTPAddr: cfg.HTTPAddr, Version: cfg.Version,
 		},
 		Stores: cfg.Stores, Dial: cfg.Dial, Handler: &leader{Server: s, previous: previous}, Clock: cfg.Clock, Logger: log, Jitter: cfg.Jitter,
-		Resume:     previous,
-		Memory:     s.arena,
-		ShortOfCPU: s.admission.ShortOfCPU,
-		Bugs:       lease.Bugs{IgnoreLease: cfg.Bugs.IgnoreLease, ForgetRecoveries: cfg.Bugs.ForgetRecoveries},
+		RoutedStores: func() (string, []string) { return routedStores(s.hub.Load()) },
+		Resume:       previous,
+		Memory:       s.arena,
+		ShortOfCPU:   s.admission.ShortOfCPU,
+		Bugs:         lease.Bugs{IgnoreLease: cfg.Bugs.IgnoreLease, ForgetRecoveries: cfg.Bugs.ForgetRecoveries},
 	})
 	s.queue = storelink.NewQueue(storelink.QueueConfig{Executor: s.session, Logger: log, Jitter: cfg.Jitter, Settled: s.settled.Give})
 	ctx, die := context.WithCancel(context.Background())

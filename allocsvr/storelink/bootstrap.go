@@ -45,11 +45,20 @@ func (s *Session) watchBootstrapIDs(ctx context.Context) {
 	timeout := bootstrapPollTimeout
 	for ctx.Err() == nil {
 		began := time.Now()
-		f, all := s.pollBootstrapIDs(ctx, timeout)
+		stores := s.cfg.Stores
+		f, all := s.pollBootstrapIDs(ctx, stores, "", timeout)
+		if len(f) == 0 && s.cfg.RoutedStores != nil {
+			// Nobody has vouched for these addresses, so another cluster may have them by now.
+			clusterID, routed := s.cfg.RoutedStores()
+			if slices.ContainsFunc(routed, func(addr string) bool { return !slices.Contains(s.cfg.Stores, addr) }) {
+				stores = routed
+				f, all = s.pollBootstrapIDs(ctx, stores, clusterID, timeout)
+			}
+		}
 		if time.Since(began) >= timeout {
 			timeout = min(2*timeout, bootstrapPollTimeoutMax)
 		}
-		s.post(ctx, event{ids: f})
+		s.post(ctx, event{ids: f, stores: stores})
 		wait := bootstrapPollRetry
 		if all {
 			wait = bootstrapPollEvery
@@ -69,22 +78,23 @@ func (s *Session) watchBootstrapIDs(ctx context.Context) {
 	}
 }
 
-func (s *Session) pollBootstrapIDs(ctx context.Context, timeout time.Duration) (f bootstrapIDs, all bool) {
+// pollBootstrapIDs asks the stores at once. If clusterID is not empty, a store of another cluster counts as silent.
+func (s *Session) pollBootstrapIDs(ctx context.Context, stores []string, clusterID string, timeout time.Duration) (f bootstrapIDs, all bool) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	type answer struct{ addr, name string }
-	answers := make(chan answer, len(s.cfg.Stores))
-	for _, addr := range s.cfg.Stores {
+	answers := make(chan answer, len(stores))
+	for _, addr := range stores {
 		s.wg.Go(func() {
 			name := ""
-			if rep, err := s.queryBootstrapID(ctx, addr); err == nil {
+			if rep, err := s.queryBootstrapID(ctx, addr); err == nil && (clusterID == "" || rep.ClusterId == clusterID) {
 				name = nameOf(rep.ClusterId, rep.Founding)
 			}
 			answers <- answer{addr, name}
 		})
 	}
 	f, all = bootstrapIDs{}, true
-	for range s.cfg.Stores {
+	for range stores {
 		if a := <-answers; a.name != "" {
 			f[a.name] = append(f[a.name], a.addr)
 		} else {

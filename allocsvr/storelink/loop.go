@@ -36,6 +36,8 @@ type event struct {
 	// The result of polling the stores for their bootstrap IDs. It is non-nil even if no store
 	// replied.
 	ids bootstrapIDs
+	// stores has the addresses that the poll has asked.
+	stores []string
 }
 
 // outMax limits the messages waiting to be sent on a stream. If the limit is reached, the stream is
@@ -101,6 +103,9 @@ func (l *loop) take(e event) []action {
 	case e.abandon != "":
 		return l.m.abandon(now, e.abandon)
 	case e.ids != nil:
+		if len(e.ids) > 0 {
+			l.m.stores = e.stores
+		}
 		return l.m.handleBootstrapIDs(now, e.ids)
 	case e.broken != nil:
 		if l.cur != nil && l.cur.gen == e.gen && (l.cur.conn != nil || now >= l.quietUntil[l.cur.addr]) {

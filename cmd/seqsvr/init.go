@@ -174,10 +174,10 @@ func (p *initPlan) check() error {
 	if err := p.chooseRedisDatabases(); err != nil {
 		return err
 	}
-	if err := p.findDirectory(); err != nil {
+	if err := p.checkJoin(); err != nil {
 		return err
 	}
-	if err := p.checkJoinPorts(); err != nil {
+	if err := p.findDirectory(); err != nil {
 		return err
 	}
 	for i, host := range p.hosts {
@@ -193,10 +193,7 @@ func (p *initPlan) check() error {
 func (p *initPlan) checkReachable() error {
 	byLoopback := map[bool]string{}
 	for _, text := range p.join {
-		addr, err := nodeaddr.Parse(text)
-		if err != nil {
-			return cli.Usagef("--join: %w", err)
-		}
+		addr, _ := nodeaddr.Parse(text) // checkJoin has validated it
 		byLoopback[config.Loopback(addr.Host)] = addr.Host
 	}
 	for _, addr := range p.directory {
@@ -222,13 +219,20 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 		fmt.Fprintf(w, "  %s --config %s   # on %s\n", n.start, file, n.Addr.Host)
 	}
 	combined := !slices.ContainsFunc(p.nodes, func(n plannedNode) bool { return n.nodeKind != combinedNode })
-	if combined {
-		fmt.Fprintf(w, "\nWith the deb or rpm package, run this there instead:\n\n")
-		fmt.Fprintf(w, "  sudo install -g seqsvr -m 640 FOLDER/* /etc/seqsvr/\n")
-		if p.newCluster() {
-			fmt.Fprintf(w, "  sudo seqsvr create --config /etc/seqsvr/seqsvr.yaml\n")
+	fmt.Fprintf(w, "\nWith the deb or rpm package, run this there instead:\n\n")
+	fmt.Fprintf(w, "  sudo install -g seqsvr -m 640 FOLDER/* /etc/seqsvr/\n")
+	for _, kind := range nodeKinds {
+		if !slices.ContainsFunc(p.nodes, func(n plannedNode) bool { return n.nodeKind == kind }) {
+			continue
 		}
-		fmt.Fprintf(w, "  sudo systemctl enable --now --no-block seqsvr\n")
+		where := ""
+		if !combined {
+			where = "   # for --" + kind.flag
+		}
+		if p.newCluster() && kind.hasStore {
+			fmt.Fprintf(w, "  sudo %s create --config /etc/seqsvr/%s%s\n", kind.binary, kind.configFile(), where)
+		}
+		fmt.Fprintf(w, "  sudo systemctl enable --now --no-block %s%s\n", kind.binary, where)
 	}
 	fmt.Fprintf(w, "\nThen check the cluster:\n\n  . %s\n  seqctl status\n\n", path(adminDir, "env"))
 	if p.set != "" && len(p.join) == 0 {

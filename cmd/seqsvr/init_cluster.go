@@ -55,12 +55,31 @@ func (p *initPlan) findDirectory() error {
 	return nil
 }
 
-// checkJoinPorts catches an address that was copied from seqctl status or from the setting stores.
-func (p *initPlan) checkJoinPorts() error {
+// checkJoin catches an address that was copied from seqctl status or from the setting stores, and a host that is not
+// in the Set of the new nodes. With --set s1, the operator vouches for a host that admin/env lacks.
+func (p *initPlan) checkJoin() error {
 	servers, _ := cli.ReadAdminEnv(p.envPath()) // Nodes can be added without that file.
+	var first []string
 	for _, text := range servers.FirstSet {
-		if addr, err := nodeaddr.Parse(text); err == nil && slices.Contains(p.join, addr.Store()) {
+		addr, err := nodeaddr.Parse(text)
+		if err != nil {
+			continue
+		}
+		if slices.Contains(p.join, addr.Store()) {
 			return cli.Usagef("--join: %s is the store's own port, which derives from the client port: write %s", addr.Store(), addr)
+		}
+		first = append(first, addr.Store())
+	}
+	for _, text := range p.join {
+		addr, err := nodeaddr.Parse(text)
+		switch inFirst := slices.Contains(first, addr.Store()); {
+		case err != nil:
+			return cli.Usagef("--join: %w", err)
+		case len(first) == 0 || p.set == firstSet:
+		case inFirst && p.set != "":
+			return cli.Usagef("--join: %s is in the first Set, according to %s: name the stores of %s, or leave out --set", text, p.envPath(), p.set)
+		case !inFirst && p.set == "":
+			return cli.Usagef("--join: %s is not in the first Set, according to %s: pass the name of its Set as --set", text, p.envPath())
 		}
 	}
 	return nil

@@ -109,7 +109,7 @@ func storeAddrs(nodes []plannedNode) (addrs []string) {
 // joinedStores returns the store addresses of the nodes in --join.
 func (p *initPlan) joinedStores() (addrs []string) {
 	for _, text := range p.join {
-		addr, _ := nodeaddr.Parse(text) // checkReachable has validated it
+		addr, _ := nodeaddr.Parse(text) // checkJoin has validated it
 		addrs = append(addrs, addr.Store())
 	}
 	return addrs

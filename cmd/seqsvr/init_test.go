@@ -134,6 +134,10 @@ func TestInitWritesSeparateTiers(t *testing.T) {
 	expect(t, 0, "init --stores st4=h5 --join h1,h2 --out c", "seqctl --server h1:7110,h2:7110 nodes add-store st4 --raft h5:7120 --addr h5:7110")
 	expect(t, 2, "init --set s2 --stores st5=h5 --allocs a3=h6 --out c", "--stores: h5:7100 is a node of the first Set")
 	expect(t, 0, "init --set s2 --stores st5=h4:8100 --allocs a3=h2 --out c", "seqctl set create s2 --stores h4:8110")
+	expect(t, 2, "init --stores st6=h6 --join h4:8100 --out c", "h4:8100 is not in the first Set", "as --set")
+	expect(t, 2, "init --set s2 --stores st6=h6 --join h4:8100,h1 --out c", "h1 is in the first Set")
+	expect(t, 0, "init --set s2 --stores st6=h6 --join h4:8100 --out c", "systemctl enable --now --no-block storesvr")
+	expect(t, 0, "init --set s1 --allocs a4=h6 --join unlisted --out c", "systemctl enable --now --no-block allocsvr")
 
 	load := func(file string, c interface {
 		Declare(*pflag.FlagSet)

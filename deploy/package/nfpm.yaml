@@ -19,6 +19,7 @@ contents:
   - {dst: /etc/seqsvr, type: dir, file_info: {mode: 0o755}, packager: deb}
   - {src: deploy/package/seqsvr.yaml, dst: /etc/seqsvr/seqsvr.yaml, type: config|noreplace, file_info: {mode: 0o644}, packager: rpm}
   - {src: deploy/package/seqsvr.service, dst: /usr/lib/systemd/system/seqsvr.service, file_info: {mode: 0o644}}
+  - {src: "${WORK}/units/*", dst: /usr/lib/systemd/system/, expand: true, file_info: {mode: 0o644}}
   - {src: LICENSE, dst: /usr/share/doc/seqsvr/copyright, file_info: {mode: 0o644}}
   - {src: "${WORK}/completions/bash/*", dst: /usr/share/bash-completion/completions/, expand: true}
   - {src: "${WORK}/completions/fish/*", dst: /usr/share/fish/vendor_completions.d/, expand: true}

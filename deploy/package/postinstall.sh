@@ -10,15 +10,18 @@ for dir in /var/lib/seqsvr /var/backups/seqsvr; do
   [ -d $dir ] || install -d -o seqsvr -g seqsvr -m 0700 $dir
 done
 
-# needrestart would restart the service after an upgrade, also if it is installed later.
-exclusion=/etc/needrestart/conf.d/seqsvr.conf
-if [ ! -e $exclusion ]; then
-  install -D -m 0644 /dev/null $exclusion
-  cat >$exclusion <<'END'
+units='seqsvr storesvr allocsvr'
+
+# needrestart would restart the services after an upgrade, also if it is installed later.
+for unit in $units; do
+  exclusion=/etc/needrestart/conf.d/$unit.conf
+  [ ! -e "$exclusion" ] || continue
+  install -D -m 0644 /dev/null "$exclusion"
+  cat >"$exclusion" <<END
 # A seqsvr cluster is restarted by its operator, one node at a time.
-$nrconf{override_rc}{qr(^seqsvr\.service$)} = 0;
+\$nrconf{override_rc}{qr(^$unit\\.service\$)} = 0;
 END
-fi
+done
 
 config=/etc/seqsvr/seqsvr.yaml
 default=/usr/share/seqsvr/seqsvr.yaml
@@ -46,7 +49,9 @@ fi
 
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload
-  if systemctl --quiet is-active seqsvr; then
-    echo "seqsvr still runs the old version: run 'systemctl restart seqsvr', one node at a time."
-  fi
+  for unit in $units; do
+    if systemctl --quiet is-active "$unit"; then
+      echo "$unit still runs the old version: run 'systemctl restart $unit', one node at a time."
+    fi
+  done
 fi

@@ -9,7 +9,7 @@ fi
 
 # rpm passes 0 for a removal.
 case $1 in
-purge | 0) rm -f /etc/needrestart/conf.d/seqsvr.conf ;;
+purge | 0) for unit in seqsvr storesvr allocsvr; do rm -f "/etc/needrestart/conf.d/$unit.conf"; done ;;
 esac
 
 [ ! -d /run/systemd/system ] || systemctl daemon-reload

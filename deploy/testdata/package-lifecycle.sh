@@ -35,11 +35,14 @@ fi
 unit=/usr/lib/systemd/system/seqsvr.service
 config=/etc/seqsvr/seqsvr.yaml
 as_nobody() { setpriv --reuid nobody --regid nogroup --clear-groups "$@"; }
-start() {
+launch() {
   local command user
   read -ra command < <(sed -n 's/^ExecStart=//p' $unit)
   user=$(sed -n 's/^User=//p' $unit)
   setpriv --reuid "$user" --regid "$user" --clear-groups --no-new-privs "${command[@]}" &
+}
+start() {
+  launch
   timeout 60 sh -c "until seqsvr health $* >/dev/null 2>&1; do sleep 0.2; done"
 }
 stop() { kill $! && wait $!; }
@@ -84,6 +87,23 @@ first_installation() {
   stop
 }
 
+separate_tiers() {
+  local unit tier
+  seqsvr init --stores st1=127.0.0.1 --allocs a1=127.0.0.1 --out "$scratch/tiers" >/dev/null
+  for tier in st1 a1; do install -g seqsvr -m 640 "$scratch/tiers/$tier"/* /etc/seqsvr/; done
+  # shellcheck source=/dev/null
+  . "$scratch/tiers/admin/env"
+  rm -r /var/lib/seqsvr/* /dev/shm/*
+  storesvr create --config /etc/seqsvr/storesvr.yaml
+  for tier in storesvr allocsvr; do
+    unit=/usr/lib/systemd/system/$tier.service
+    systemd-analyze verify $unit 2>&1 | diff /dev/null -
+    grep -F "qr(^$tier\\.service$)" /etc/needrestart/conf.d/$tier.conf
+    launch
+  done
+  next_is 1
+}
+
 upgrade_from_release() {
   local folder=$scratch/cluster/n2
   install_package "$old_package"
@@ -121,4 +141,4 @@ upgrade_from_release() {
   test -e /var/lib/seqsvr/n2/raft.db
 }
 
-if [ -n "$old_package" ]; then upgrade_from_release; else first_installation; fi
+if [ -n "$old_package" ]; then upgrade_from_release; else first_installation; separate_tiers; fi

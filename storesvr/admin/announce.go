@@ -14,7 +14,11 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-const announceEvery = time.Second
+const (
+	announceEvery = time.Second
+	// Fewer failures in a row may be due to an election.
+	announceFailuresPerWarning = 10
+)
 
 // Announce sends this node's addresses to the leader when they differ from the recorded ones, as
 // after a restart on another host. It runs until the node stops or fails. A leader records its own
@@ -24,7 +28,7 @@ func (s members) Announce() {
 	defer t.Stop()
 	conns := leaderconn.New(s.cfg.Dial)
 	defer conns.Close()
-	for {
+	for failures := 0; ; {
 		select {
 		case <-t.C:
 		case <-s.ctx.Done():
@@ -37,12 +41,15 @@ func (s members) Announce() {
 			continue
 		}
 		err := conns.Once(s.ctx, via, true, leaderconn.Within(s.peerTimeout(), s.announceTo))
-		if errors.Is(err, errStaleReplica) || errors.Is(err, errNoMember) {
+		switch failures++; {
+		case err == nil:
+			failures = 0
+			s.log.Info("new addresses announced", zap.String("rpc", s.cfg.Self.RPCAddr), zap.String("raft", s.cfg.Self.RaftAddr))
+		case errors.Is(err, errStaleReplica) || errors.Is(err, errNoMember):
 			s.log.Error("the new addresses are not announced", zap.Error(err))
 			t.Reset(time.Minute)
-		}
-		if err == nil {
-			s.log.Info("new addresses announced", zap.String("rpc", s.cfg.Self.RPCAddr), zap.String("raft", s.cfg.Self.RaftAddr))
+		case failures%announceFailuresPerWarning == 0:
+			s.log.Warn("the new addresses are not announced yet", zap.Error(err))
 		}
 	}
 }
@@ -79,7 +86,8 @@ var (
 // announceTo sends this node's addresses to another store. It first checks that this node is still
 // a member, because a removed store must not add itself again.
 func (s members) announceTo(ctx context.Context, c Conn) (*seqpb.Refusal, error) {
-	rep, err := c.Status(ctx, &seqpb.StatusRequest{})
+	// A probe of this store's old address may meet silence, which would use up the call's time.
+	rep, err := c.Status(ctx, &seqpb.StatusRequest{NoProbes: true})
 	if err != nil {
 		return nil, err
 	}

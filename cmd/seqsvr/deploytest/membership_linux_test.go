@@ -88,6 +88,9 @@ func TestClusterSurvivesChangeOfAllAddresses(t *testing.T) {
 		stop(n.nodes...)
 		for i, p := range n.nodes {
 			n.run(fmt.Sprintf("ip -n 10.0.0.%d addr flush eth0; ip -n 10.0.0.%[1]d addr add 10.0.0.1%[1]d/24 dev eth0", i+1))
+			for old := 1; old <= 3; old++ { // The old addresses drop packets, and no failed lookup reveals that.
+				n.run(fmt.Sprintf("ip -n 10.0.0.%d neigh replace 10.0.0.%d lladdr 02:00:00:00:00:01 dev eth0", i+1, old))
+			}
 			p.line = strings.NewReplacer("=10.0.0.", "=10.0.0.1", "host 10.0.0.", "host 10.0.0.1").Replace(p.line)
 		}
 		startAll(n.nodes...)
