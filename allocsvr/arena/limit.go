@@ -4,9 +4,8 @@ import (
 	"math"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
+	"github.com/seqsvr/seqsvr/internal/files"
 )
 
 // defaultLimit caps the arena at half of the cgroup's memory limit, because the arena's tmpfs pages
@@ -28,11 +27,11 @@ func directoryOf(r region.Region) string {
 
 // freeBytes returns the free space in dir, or math.MaxInt64 if the file system reports no size.
 func freeBytes(dir string) int64 {
-	var fs unix.Statfs_t
-	if dir == "" || unix.Statfs(dir, &fs) != nil || fs.Blocks == 0 {
+	free, err := files.Free(dir)
+	if err != nil {
 		return math.MaxInt64
 	}
-	return int64(min(fs.Bavail*uint64(fs.Bsize), math.MaxInt64))
+	return int64(min(free, math.MaxInt64))
 }
 
 func (p *slotPool) reserved() int64 { return p.front + int64(len(p.extents))*extentBytes }

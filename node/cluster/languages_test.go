@@ -19,7 +19,7 @@ var runs = map[string]string{
 	"js":     `node "$FILE"`,
 	"ruby":   `ruby "$FILE"`,
 	"php":    `php "$FILE"`,
-	"csharp": `mcs -r:System.Net.Http.dll -out:"$FILE.exe" "$FILE" && mono "$FILE.exe"`,
+	"csharp": `mcs -r:System.Net.Http.dll -r:/usr/lib/cli/Newtonsoft.Json-5.0/Newtonsoft.Json.dll -out:"$FILE.exe" "$FILE" && mono "$FILE.exe"`,
 }
 
 // This test runs the examples in docs/use/languages.md, with only the ports changed.

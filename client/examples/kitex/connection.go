@@ -13,6 +13,7 @@ import (
 
 	"github.com/cloudwego/kitex/client"
 	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/codes"
+	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/grpc"
 	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/metadata"
 	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/status"
 	"github.com/cloudwego/kitex/transport"
@@ -79,6 +80,8 @@ func clientOptions(addr, caFile string) ([]client.Option, error) {
 	options := []client.Option{
 		client.WithHostPorts(addr), client.WithTransportProtocol(transport.GRPC),
 		client.WithConnectTimeout(attemptTimeout), client.WithRPCTimeout(attemptTimeout),
+		// Without pings, Kitex keeps a silent connection until the kernel gives it up, after about 15 minutes.
+		client.WithGRPCKeepaliveParams(grpc.ClientKeepalive{Time: 10 * time.Second, Timeout: attemptTimeout, PermitWithoutStream: true}),
 	}
 	if caFile == "" {
 		return options, nil
@@ -100,7 +103,8 @@ func clientOptions(addr, caFile string) ([]client.Option, error) {
 //
 // An allocation must have request IDs. Otherwise a retry can take a second number.
 func retry[Reply any](ctx context.Context, c *connection, call func(context.Context, node) (*Reply, error)) (*Reply, error) {
-	ctx = metadata.AppendToOutgoingContext(ctx, c.headers...)
+	// The context may have the credentials of the application's own caller, which are not for seqsvr.
+	ctx = metadata.NewOutgoingContext(ctx, metadata.Pairs(c.headers...))
 	for {
 		current := c.current.Load()
 		reply, err := call(ctx, c.nodes[int(current)%len(c.nodes)])

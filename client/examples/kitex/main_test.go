@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/cloudwego/kitex/client"
+	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/metadata"
 
 	seqsvr "github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/access"
@@ -103,6 +104,11 @@ func TestExampleOutlastsAMachineLossWithTLSAndAToken(t *testing.T) {
 	}
 	if _, err := retry(testenv.Within(t, time.Second), mustConnect(t, foreign), current); err == nil {
 		t.Error("a call for another cluster was served")
+	}
+
+	withCallers := metadata.AppendToOutgoingContext(testenv.Within(t, time.Minute), "authorization", "Bearer "+access.NewToken())
+	if _, err := retry(withCallers, mustConnect(t, s), current); err != nil {
+		t.Errorf("with another token in the context: %v", err)
 	}
 
 	// The first address is that of the key's owner, which is then lost.

@@ -7,6 +7,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/seqsvr/seqsvr/internal/files"
 )
 
 // tryLock returns false and no error if another process holds the lock.
@@ -27,14 +29,11 @@ func fileBytes(f *os.File, size int) (data []byte, release func(), err error) {
 // Free returns the number of bytes available on the directory's file system. The error is
 // errors.ErrUnsupported if the file system reports no size, as a tmpfs without a limit does.
 func Free(dir string) (uint64, error) {
-	var s unix.Statfs_t
-	if err := unix.Statfs(dir, &s); err != nil {
+	free, err := files.Free(dir)
+	if err != nil {
 		return 0, &IOError{Path: dir, Op: "statfs", Err: err}
 	}
-	if s.Blocks == 0 {
-		return 0, &IOError{Path: dir, Op: "statfs", Err: errors.ErrUnsupported}
-	}
-	return s.Bavail * uint64(s.Bsize), nil
+	return free, nil
 }
 
 // willNeed starts to read mapped pages from the disk, without waiting for them.
