@@ -108,7 +108,7 @@ type Config struct {
 	Jitter  func(time.Duration) time.Duration
 	Version string
 
-	// RedisDatabasesText is reported to the leader, so that health checks can compare the nodes.
+	// RedisDatabasesText is reported to the leader, so that the cluster can store what it lacks.
 	RedisDatabasesText string
 
 	// Bugs is for fault-injection tests. Leave it zero.

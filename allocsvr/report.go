@@ -36,7 +36,6 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 		r.CertRefused = s.cfg.Certificate.Refused()
 		r.CutoverFailure, _ = s.cutoverFailure.Load().(string)
 		r.RedisUnreachable, _ = s.redisUnreachable.Load().(string)
-		r.RedisDatabases = s.cfg.RedisDatabasesText
 		r.OverloadedBy = s.admission.OverloadedBy()
 		r.WatchLimits = s.watchLimits.Report()
 		effective, configured := s.window.Retention(s.window.Now())
@@ -61,13 +60,15 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 }
 
 // currentReport returns the latest health report. It adds the total increase of the Set's counters,
-// from which the leader estimates how far to advance them after data loss.
+// from which the leader estimates how far to advance them after data loss, and what the leader may
+// be waiting for.
 func (s *Server) currentReport() *seqpb.NodeReport {
 	var r seqpb.NodeReport
 	if periodic := s.report.Load(); periodic != nil {
 		r = *periodic
 	}
 	r.Growth = s.session.Growth()
+	r.RedisDatabases, r.NextUsersVersion = s.cfg.RedisDatabasesText, s.guard.NextVersion()
 	return &r
 }
 

@@ -55,11 +55,11 @@ func startUpgradeRig(t *testing.T, oldBin string, storeSettings map[string]strin
 	r := &upgradeRig{t: t, oldBin: oldBin, newBin: testenv.Binaries(t, "storesvr", "allocsvr", "seqctl"), dir: t.TempDir()}
 	var err error
 	r.Processes, err = cluster.StartProcesses(t.Context(), cluster.ProcessOptions{
-		Bin: oldBin, Dir: t.TempDir(), Sets: 2,
+		Bin: oldBin, Dir: t.TempDir(), Sets: 2, Redis: true,
 		LeaseTTL: 5 * time.Second, RaftTimeout: time.Second, // long timeouts, so that a busy disk causes no election
 		Settings: func(node string) map[string]string {
 			if strings.HasPrefix(node, "a") { // an AllocSvr
-				return nil
+				return map[string]string{"redis_databases": redisDatabasesOf(node)}
 			}
 			return storeSettings
 		},
@@ -141,6 +141,7 @@ func (r *upgradeRig) roll(order []*cluster.Process, newLoad string, inPlace bool
 	// The previous release is at state.MinVersion.
 	const sameVersion = state.MinVersion == state.MaxVersion
 	stopOld, stopNew := r.startLoad(filepath.Join(r.oldBin, "upgradeload")), r.startLoad(newLoad)
+	stopRedis := r.startRedisLoad()
 	for i, m := range order {
 		// Migrate a key range before each node's upgrade, using the old and the new seqctl in turn.
 		r.seqctl([]string{r.oldBin, r.newBin}[i%2], "set", "move", "--yes", "--from", "s1", "--to", "s2", "--range", fmt.Sprintf("%d-%d", i*10000, (i+1)*10000))
@@ -161,6 +162,7 @@ func (r *upgradeRig) roll(order []*cluster.Process, newLoad string, inPlace bool
 		time.Sleep(time.Second)
 	}
 	testenv.Eventually(t, time.Minute, "both Sets have the newest cluster version", r.upgraded)
+	r.checkRedisDatabases(stopRedis)
 	if sameVersion {
 		r.checkReleasedSeqctlBesideDroppedSpace()
 		r.rollBack(r.Stores[0])

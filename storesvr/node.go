@@ -102,7 +102,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	n.census = newCensus(group, n.leader.Counts().Ops.Load)
 	n.admin = admin.New(n.ctx, admin.Config{
 		Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout,
-		Backups: n.backups, Missing: st.Missing, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin,
+		Guard: cfg.Guard, Backups: n.backups, Missing: st.Missing, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin,
 		Spaces: cfg.Spaces, UploadFailure: uploads.Failure, NewestUpload: uploads.Newest, StoredKeys: n.census.Keys,
 		SpaceKeys: n.census.Spaces, CheckNoBackups: n.cfg.CheckNoBackups,
 	}, group, n.leader, n.moves)

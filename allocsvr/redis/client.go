@@ -25,6 +25,8 @@ type client struct {
 	space    int // the database number
 	db       rediskey.Database
 	dbSource *terms.Space // identifies the list of spaces that db points into
+	// dbMapping identifies the cluster's mapping by which db was chosen.
+	dbMapping *string
 	// namesRefused is why the database serves only uids, or nil.
 	namesRefused error
 	name         string

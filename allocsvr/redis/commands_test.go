@@ -52,7 +52,7 @@ func TestRedisSelectCommandChoosesKeySpace(t *testing.T) {
 	if v, err := c.Incr(ctx, "si_1001_1002").Result(); v != 1 || err != nil {
 		t.Errorf("%d %v", v, err)
 	}
-	if err := newClient(t, s, goredis.Options{DB: 2}).Incr(ctx, "1").Err(); err == nil || !strings.Contains(err.Error(), "map database 2") {
+	if err := newClient(t, s, goredis.Options{DB: 2}).Incr(ctx, "1").Err(); err == nil || !strings.Contains(err.Error(), "seqctl redis map 2=SPACE") {
 		t.Errorf("%v", err)
 	}
 }

@@ -15,7 +15,6 @@ import (
 	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 
 // This file has the commands that clients send while they set up a connection.
@@ -52,10 +51,10 @@ func selectSpace(c *client, a [][]byte) {
 // acknowledge replies OK to READONLY and READWRITE, because every node serves reads and writes.
 func acknowledge(c *client, _ [][]byte) { c.t.w.simple("OK") }
 
-// databases returns the highest database number plus one.
-func (s *Server) databases() int {
+// databaseCount returns the highest database number plus one.
+func (s *Server) databaseCount() int {
 	count := len(s.cfg.Spaces())
-	for n := range s.cfg.Databases {
+	for n := range s.databases().Mapping() {
 		count = max(count, n+1)
 	}
 	return count
@@ -209,8 +208,8 @@ func configGet(c *client, a [][]byte) {
 	var found []string
 	for _, s := range [][2]string{
 		{"appendonly", "yes"},
-		{"databases", strconv.Itoa(c.s.databases())},
-		{rediskey.ConfigName, c.s.cfg.Databases.String()},
+		{"databases", strconv.Itoa(c.s.databaseCount())},
+		{"seqsvr-databases", c.s.databases().Mapping().String()},
 		{"maxclients", strconv.Itoa(c.s.maxClients())},
 		{"maxmemory", "0"},
 		{"save", ""},
@@ -243,12 +242,9 @@ func info(c *client, _ [][]byte) {
 	fmt.Fprintf(&b, "# Server\r\nredis_version:%s\r\nredis_mode:standalone\r\nseqsvr_version:%s\r\n", redisVersion, c.s.cfg.Version)
 	b.WriteString("\r\n# Persistence\r\nloading:0\r\n\r\n# Replication\r\nrole:master\r\nconnected_slaves:0\r\n")
 	b.WriteString("\r\n# Cluster\r\ncluster_enabled:1\r\n\r\n# Spaces\r\n")
-	spaces := c.s.cfg.Spaces()
-	for i := range c.s.databases() {
-		if i >= len(spaces) && c.s.cfg.Databases[i] == nil {
-			continue
-		}
-		if db, err := c.s.cfg.Databases.Select(i, spaces); err == nil {
+	spaces, node := c.s.cfg.Spaces(), c.s.databases()
+	for _, i := range node.Mapping().Numbers(spaces) {
+		if db, err := node.Select(i, spaces); err == nil {
 			s := cmp.Or(db.UIDs, db.Names)
 			fmt.Fprintf(&b, "db%d:name=%s,kind=%s\r\n", i, s.Name, s.Kind)
 		}

@@ -36,17 +36,27 @@ func (c *client) useDatabase(n int) error {
 	if len(spaces) == 0 {
 		return status.Refusef(seqpb.Code_CODE_NOT_READY, "the cluster's spaces are not known yet")
 	}
-	db, err := c.s.cfg.Databases.Select(n, spaces)
+	stored := c.s.cfg.Guard.RedisDatabases()
+	node := c.s.databasesWith(stored)
+	db, err := node.Select(n, spaces)
 	if err != nil {
 		return err
 	}
-	c.space, c.db, c.dbSource = n, db, &spaces[0]
+	c.space, c.db, c.dbSource, c.dbMapping = n, db, &spaces[0], stored
 	c.namesRefused = nil
 	if n == 0 {
-		c.namesRefused = c.s.cfg.Databases.AmbiguousNames(spaces)
+		c.namesRefused = node.Mapping().AmbiguousNames(spaces)
 	}
 	return nil
 }
+
+// databasesWith combines the cluster's mapping with this node's setting.
+func (s *Server) databasesWith(stored *string) rediskey.Node {
+	cluster, _ := rediskey.ParseStored(stored) // The leader stores only what Databases.String has written.
+	return rediskey.Node{Cluster: cluster, Setting: s.cfg.Databases}
+}
+
+func (s *Server) databases() rediskey.Node { return s.databasesWith(s.cfg.Guard.RedisDatabases()) }
 
 // noDatabase is the database of a client whose SELECT named none, or was refused before it ran.
 const noDatabase = -1
@@ -59,7 +69,7 @@ func (c *client) leaveDatabase(n int) { c.space, c.dbSource = n, nil }
 
 func (c *client) counter(in scope, text []byte) (counter rediskey.Counter, err error) {
 	// A list of spaces is never changed in place. A new one may have more spaces, or other settings.
-	if spaces := c.s.cfg.Spaces(); len(spaces) == 0 || &spaces[0] != c.dbSource {
+	if spaces := c.s.cfg.Spaces(); len(spaces) == 0 || &spaces[0] != c.dbSource || c.s.cfg.Guard.RedisDatabases() != c.dbMapping {
 		if err := c.useDatabase(c.space); err != nil {
 			return rediskey.Counter{}, loudError{err}
 		}

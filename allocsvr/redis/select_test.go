@@ -44,8 +44,8 @@ func TestCommandsOnKeysFailAfterARefusedSelect(t *testing.T) {
 func TestDatabase0RefusesNamesThatCouldBeInConvOrChat(t *testing.T) {
 	spaces := append(terms.DefaultSpaces(), terms.Space{ID: 3, Name: "chat", Kind: terms.KindName})
 	cfg := Config{Spaces: func() []terms.Space { return spaces }}
-	const refused = " -> FAILED database 0 could mean space conv or chat: give every node the same redis_databases: " +
-		"0=uid+conv continues the names that were counted without that setting, and 0=uid+chat counts in chat"
+	const refused = " -> FAILED database 0 could mean space conv or chat: " +
+		"seqctl redis map 0=uid+conv continues the names that were counted without a mapping, and seqctl redis map 0=uid+chat counts in chat"
 	expectReplies(t, cfg, "INCR k"+refused, "GET k"+refused, "SET k 9"+refused, "HINCRBY 42 f 1"+refused, "MGET 42 k"+refused,
 		"INCR 42 -> 1", "SELECT 2 -> OK", "INCR k -> 1", "SELECT 0 -> OK", "INCR k"+refused)
 
@@ -57,6 +57,6 @@ func TestDatabase0RefusesNamesThatCouldBeInConvOrChat(t *testing.T) {
 
 func TestDatabase1NeedsAMapping(t *testing.T) {
 	expectReplies(t, Config{}, `SELECT 1 -> ERR database 1 has no space, because conv belongs to database 0: if it has counted there before, `+
-		`add it to the setting on every node, as in redis_databases: ["1=conv"]`)
+		`run seqctl redis map 1=conv`)
 	expectReplies(t, withDatabase1, "INCR k -> 1", "SELECT 1 -> OK", "INCR k -> 2")
 }

@@ -31,7 +31,7 @@ type Config struct {
 	Pipeline *dispatch.Pipeline
 	// Spaces returns the cluster's spaces in ID order, or none if they are not known yet.
 	Spaces func() []terms.Space
-	// Databases overrides the default mapping from database numbers to space names.
+	// Databases is this node's setting redis_databases. The cluster's mapping comes from Guard.
 	Databases rediskey.Databases
 	// IgnoreLifetimes makes commands with a lifetime succeed, although counters never expire.
 	IgnoreLifetimes bool

@@ -369,7 +369,8 @@ func (m *machine) down(now time.Duration, gen uint64, d *seqpb.SessionDown) []ac
 		return out
 	}
 	if len(d.Users) > 0 {
-		out = append(out, admitted{users: d.Users})
+		// Whoever has changed the users waits for the heartbeat that reports the new version.
+		out = append(out, admitted{users: d.Users}, m.heartbeat(now))
 	}
 	if d.Routes != nil {
 		out = append(out, routed{routes: d.Routes})

@@ -33,10 +33,8 @@ type initPlan struct {
 	join, hosts []string
 	// spaces is the nodes' spaces setting, or nil for its default.
 	spaces []string
-	// redisDatabases is the nodes' setting redis_databases.
-	redisDatabases []string
-	days           int
-	nodes          []plannedNode
+	days   int
+	nodes  []plannedNode
 }
 
 func initCommand() *cobra.Command {
@@ -114,8 +112,6 @@ type sharedOptions struct {
 	Hosts     []string `json:"hosts"`
 	Spaces    []string `json:"spaces,omitempty"`
 	BackupURL string   `json:"backup_url,omitempty"`
-	// RedisDatabases applies only if no node's folder is left.
-	RedisDatabases []string `json:"redis_databases,omitempty"`
 }
 
 func (p *initPlan) newCluster() bool { return len(p.join) == 0 && p.set == "" }
@@ -138,7 +134,7 @@ func (p *initPlan) inherit(fs *pflag.FlagSet) error {
 	if err := cmp.Or(err, json.Unmarshal(text, &first)); err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
-	p.spaces, p.redisDatabases = first.Spaces, first.RedisDatabases
+	p.spaces = first.Spaces
 	if !fs.Changed("data") {
 		p.data = first.Data
 	}
@@ -170,9 +166,6 @@ func (p *initPlan) check() error {
 		if _, err := terms.ParseSpaces(p.spaces); err != nil {
 			return cli.Usagef("--spaces: %w", err)
 		}
-	}
-	if err := p.chooseRedisDatabases(); err != nil {
-		return err
 	}
 	if err := p.checkJoin(); err != nil {
 		return err

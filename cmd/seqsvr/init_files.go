@@ -17,7 +17,9 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/files"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/shell"
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 const (
@@ -103,7 +105,7 @@ func (p *initPlan) stage(staging string) error {
 		if err != nil {
 			return err
 		}
-		options, _ := json.Marshal(sharedOptions{p.data, p.hosts, p.spaces, p.backupURL, p.redisDatabases}) // marshaling strings cannot fail
+		options, _ := json.Marshal(sharedOptions{p.data, p.hosts, p.spaces, p.backupURL}) // marshaling strings cannot fail
 		if err := (folder{"ca.crt": pem.Cert, "ca.key": pem.Key, optionsFile: options}).write(dir); err != nil {
 			return err
 		}
@@ -167,7 +169,7 @@ func (p *initPlan) nodeFolder(ca *certs.Authority, n plannedNode) (folder, error
 	err = templates.ExecuteTemplate(&yaml, n.configFile()+".tmpl", map[string]any{
 		"Cluster": ca.Cluster(), "Node": n, "NewCluster": p.newCluster(), "Set": p.set, "Directory": p.directory,
 		"Peers": p.stores(), "Join": p.joinTargets(n), "Stores": slices.Concat(p.joinedStores(), storeAddrs(p.stores())),
-		"Spaces": p.spaces, "RedisDatabases": p.redisDatabases,
+		"Spaces": p.spaces, "RedisDatabases": p.redisDatabases(),
 		"Data": filepath.Join(data, n.Name), "Backups": filepath.Join(data, backupDir), "BackupURL": p.backupURL,
 	})
 	return folder{n.configFile(): yaml.Bytes(), n.Name + ".crt": pem.Cert, n.Name + ".key": pem.Key}, err
@@ -200,4 +202,13 @@ func (p *initPlan) adminFolder(ca *certs.Authority) (folder, error) {
 	dir, err := filepath.Abs(filepath.Join(p.out, adminDir))
 	env := fmt.Appendf(nil, adminEnv, shell.Quote(dir), shell.Quote(strings.Join(clientAddrs(p.allocs()), ",")))
 	return folder{"admin.crt": pem.Cert, "admin.key": pem.Key, "env": env}, err
+}
+
+// redisDatabases returns the nodes' setting redis_databases. Added nodes have none, and follow the cluster's mapping.
+func (p *initPlan) redisDatabases() []string {
+	if !p.newCluster() {
+		return nil
+	}
+	spaces, _ := terms.ParseSpaces(p.spaces) // check has validated them
+	return strings.Fields(rediskey.ForChat(spaces).String())
 }

@@ -85,7 +85,7 @@ func TestInitChatSetsUpConversationsAndInboxes(t *testing.T) {
 	}
 }
 
-func TestAddedNodesCopyTheRedisMapping(t *testing.T) {
+func TestOnlyTheFirstNodesGetARedisMapping(t *testing.T) {
 	t.Chdir(t.TempDir())
 	expectMapping := func(node, want string) {
 		t.Helper()
@@ -93,26 +93,13 @@ func TestAddedNodesCopyTheRedisMapping(t *testing.T) {
 	}
 	expect(t, 0, "init --chat --nodes n1=seq-0.invalid --out chat")
 	expectMapping("chat/n1", "[0=uid+chat]")
-	noError(t, os.RemoveAll("chat/n1")) // The folder has moved to its machine.
 	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out chat")
-	expectMapping("chat/n2", "[0=uid+chat]")
+	expectMapping("chat/n2", "[]")
+	expect(t, 0, "init --set s2 --nodes m1=seq-3.invalid --out chat")
+	expectMapping("chat/m1", "[]")
 
-	expect(t, 0, "init --nodes n1=seq-0.invalid,n2=seq-1.invalid --out c")
+	expect(t, 0, "init --nodes n1=seq-0.invalid --out c")
 	expectMapping("c/n1", "[]")
-	add := func(node, line string) {
-		path := filepath.Join("c", node, configFile)
-		text, err := os.ReadFile(path)
-		noError(t, err)
-		noError(t, os.WriteFile(path, append(text, line...), 0o644))
-	}
-	add("n1", `redis_databases: ["3=orders", "1=conv"]`)
-	join := "init --nodes n3=seq-2.invalid --join seq-0.invalid --out c"
-	expect(t, 1, join, "differ in redis_databases")
-	add("n2", "redis_databases: 1=conv,3=orders")
-	expect(t, 0, join)
-	expect(t, 0, "init --set s2 --nodes m1=seq-3.invalid --out c")
-	expectMapping("c/n3", "[1=conv, 3=orders]")
-	expectMapping("c/m1", "[1=conv, 3=orders]")
 }
 
 func TestInitWritesSeparateTiers(t *testing.T) {
@@ -162,7 +149,7 @@ func TestInitWritesSeparateTiers(t *testing.T) {
 		{[]any{first.Bootstrap, len(first.PeerList), first.InitialAdmin, first.Data}, "[true 3 admin " + out + "/st1/disk/st1]"},
 		{[]any{joined.Bootstrap, joined.Peers, joined.Security.Files.Key}, "[false [] " + out + "/st4/st4.key]"},
 		{[]any{further.Set, further.Directory}, "[s2 [h5:7110 h1:7110 h2:7110 h3:7110]]"},
-		{[]any{alloc.Stores, alloc.RedisDatabases, alloc.AdminAdvertise}, "[[h4:8110] map[0:[uid chat]] h2:7130]"},
+		{[]any{alloc.Stores, alloc.RedisDatabases, alloc.AdminAdvertise}, "[[h4:8110] map[] h2:7130]"},
 	} {
 		if got := fmt.Sprint(tc.got); got != tc.want {
 			t.Errorf("got %s, want %s", got, tc.want)

@@ -252,7 +252,7 @@ func TestEveryAccessRuleNameStartsWithAProtocol(t *testing.T) {
 
 func TestBrowserLoginTicketIsValidForOneUserAndExpires(t *testing.T) {
 	g := NewGuard()
-	now := g.started
+	now := noon
 	u := listOf(t, adminUser, User{Name: "app", Role: Read, Token: HashToken("a")}, User{Name: Anonymous, Role: Read})
 	g.Learn(u)
 	app := g.Login(Caller{}, "a").Ticket(now)

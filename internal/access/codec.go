@@ -1,6 +1,11 @@
 package access
 
-import "github.com/seqsvr/seqsvr/internal/pack"
+import (
+	"maps"
+	"slices"
+
+	"github.com/seqsvr/seqsvr/internal/pack"
+)
 
 // formatVersion is the first byte of encoded users. A new format gets a new number
 // and keeps the old decoder.
@@ -14,24 +19,45 @@ const cutoverVersion = 2
 // written only at cluster version 4 or later.
 const cutoverCAVersion = 3
 
+// logoutsVersion is the user list format that adds the logouts and the Redis databases, and says whether
+// there is a cutover. It may be written only at cluster version 11 or later.
+const logoutsVersion = 4
+
+// format returns the lowest format that can represent the list.
+func (u *Users) format() byte {
+	switch {
+	case u.RedisDatabases != nil || len(u.Logouts) > 0 || u.Minor != 0:
+		return logoutsVersion
+	case u.Cutover == nil:
+		return formatVersion
+	case u.Cutover.CA == "":
+		return cutoverVersion
+	}
+	return cutoverCAVersion
+}
+
 // Encode appends the encoding of a list to dst.
 func (u *Users) Encode(dst []byte) []byte {
-	version := byte(formatVersion)
-	if u.Cutover != nil {
-		if version = cutoverVersion; u.Cutover.CA != "" {
-			version = cutoverCAVersion
-		}
-	}
+	version := u.format()
 	dst = pack.Texts(pack.Uvarint(append(dst, version), u.Version), u.Key)
 	dst = pack.Len(dst, len(u.List))
 	for i := range u.List {
 		dst = u.List[i].Encode(dst)
 	}
-	if u.Cutover != nil {
-		dst = u.Cutover.Encode(dst)
+	if version >= logoutsVersion {
+		dst = pack.Len(pack.Uvarint(dst, u.Minor), len(u.Logouts))
+		for _, user := range slices.Sorted(maps.Keys(u.Logouts)) {
+			dst = pack.Uvarint(pack.Texts(dst, user), uint64(u.Logouts[user]))
+		}
+		if dst = pack.Bool(dst, u.RedisDatabases != nil); u.RedisDatabases != nil {
+			dst = pack.Texts(dst, *u.RedisDatabases)
+		}
+		dst = pack.Bool(dst, u.Cutover != nil)
 	}
-	if version == cutoverCAVersion {
-		dst = pack.Texts(dst, u.Cutover.CA)
+	if u.Cutover != nil {
+		if dst = u.Cutover.Encode(dst); version >= cutoverCAVersion {
+			dst = pack.Texts(dst, u.Cutover.CA)
+		}
 	}
 	return dst
 }
@@ -55,10 +81,18 @@ func DecodeUsers(b []byte) (u Users, err error) {
 		return u, nil
 	}
 	r := pack.NewReader("users", b)
-	version := r.Format(formatVersion, cutoverCAVersion)
+	version := r.Format(formatVersion, logoutsVersion)
 	u.Version, u.Key = r.Uvarint("version"), r.Text("key")
 	u.List = pack.Items(r, r.Count("users", userBytesMin), func() User { return ReadUser(r) })
-	if version >= cutoverVersion {
+	hasCutover := version >= cutoverVersion
+	if version >= logoutsVersion {
+		u.Minor, u.Logouts = r.Uvarint("minor"), readLogouts(r)
+		if r.Bool("has Redis databases") {
+			u.RedisDatabases = new(r.Text("Redis databases"))
+		}
+		hasCutover = r.Bool("has cutover")
+	}
+	if hasCutover {
 		c := ReadCutover(r)
 		if version >= cutoverCAVersion {
 			c.CA = r.Text("ca")
@@ -74,7 +108,20 @@ func DecodeUsers(b []byte) (u Users, err error) {
 	return u, nil
 }
 
-const userBytesMin = 5 + len(TokenHash{})
+const userBytesMin, logoutBytesMin = 5 + len(TokenHash{}), 2
+
+func readLogouts(r *pack.Reader) map[string]int64 {
+	count := r.Count("logouts", logoutBytesMin)
+	if count == 0 {
+		return nil
+	}
+	logouts := make(map[string]int64, count)
+	for range count {
+		user := r.Text("user")
+		logouts[user] = int64(r.Uvarint("logout"))
+	}
+	return logouts
+}
 
 // ReadUser reads one user.
 func ReadUser(r *pack.Reader) User {

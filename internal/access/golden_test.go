@@ -23,4 +23,8 @@ func TestUserListEncodingMatchesGoldenFile(t *testing.T) {
 	check("cutover")
 	users.Cutover.CA = "certificates"
 	check("cutover-ca")
+	users.RedisDatabases, users.Logouts, users.Minor = new("0=uid+chat 3=orders"), map[string]int64{"app": 5, "root": 1 << 60}, 2
+	check("logouts-cutover")
+	users.Cutover, users.RedisDatabases, users.Logouts = nil, new(""), nil
+	check("no-databases")
 }

@@ -23,14 +23,11 @@ type Guard struct {
 	// Closed, if not nil, reports whether the node's Set is closed. Set this field like Starting.
 	Closed func() bool
 
-	index   atomic.Pointer[userIndex]
-	started time.Time
+	index atomic.Pointer[userIndex]
 
 	mu      sync.Mutex
 	holds   map[*hold]struct{}
 	changed chan struct{}
-	// revoked has, for each user who has logged out, the time when the latest revoked ticket was issued.
-	revoked map[string]time.Time
 }
 
 type userIndex struct {
@@ -58,13 +55,21 @@ type member struct {
 
 // NewGuard returns a Guard that has no user list yet.
 func NewGuard() *Guard {
-	g := &Guard{started: time.Now(), holds: map[*hold]struct{}{}, changed: make(chan struct{}), revoked: map[string]time.Time{}}
+	g := &Guard{holds: map[*hold]struct{}{}, changed: make(chan struct{})}
 	g.index.Store(&userIndex{})
 	return g
 }
 
 // Users returns the user list that the node currently enforces.
 func (g *Guard) Users() Users { return g.index.Load().users }
+
+// NextVersion returns the lowest version of the user list that the node does not enforce yet, or 0 for a nil Guard.
+func (g *Guard) NextVersion() uint64 {
+	if g == nil {
+		return 0
+	}
+	return g.index.Load().users.Version + 1
+}
 
 // Changed returns a channel that is closed the next time the user list is replaced.
 func (g *Guard) Changed() <-chan struct{} {
@@ -172,6 +177,8 @@ type Login struct {
 	// caller is the identity known from the connection itself, such as its certificate.
 	caller Caller
 	token  TokenHash
+	// ticket is the browser's login ticket, if the caller has logged in with one.
+	ticket *ticket
 	cached atomic.Pointer[identity]
 }
 
@@ -224,11 +231,13 @@ func (l *Login) resolve() *identity {
 	return s
 }
 
-// member returns the user that the credentials identify. A token overrides a certificate.
+// member returns the user that the credentials identify. A token or a ticket overrides a certificate.
 func (l *Login) member(k *userIndex) *member {
 	switch {
 	case l.token != (TokenHash{}):
 		return k.byToken[l.token]
+	case l.ticket != nil && k.users.accepts(l.ticket):
+		return k.byName[l.ticket.user]
 	case l.caller.User != "":
 		return k.byName[l.caller.User]
 	}

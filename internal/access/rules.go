@@ -75,6 +75,8 @@ var rules = withOperations(map[string]Rule{
 	"rpc Control/Top":         TopRule,
 	"rpc Control/RecordEvent": {Operate, Whole}, // the handler also requires a node
 	"rpc Control/SpaceSet":    {Admin, Whole},
+	"rpc Control/RedisMap":    {Admin, Whole},
+	"rpc Control/Logout":      {Read, Any}, // the ticket proves the right to end it
 
 	"rpc Store/Session":   {Node, Any},
 	"rpc Store/Read":      {Node, Any},

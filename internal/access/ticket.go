@@ -14,9 +14,23 @@ import (
 const TicketLasts = 12 * time.Hour
 
 // A ticket is a signed, expiring credential that a browser stores in place of the user's token. Any
-// node can verify it. Removing the user or changing the user's token invalidates it.
-//
-// A node keeps logouts only in memory, so it rejects every ticket that was issued before it started.
+// node can verify it. A logout, the user's removal or a change of the user's token invalidates it.
+type ticket struct {
+	text, user string
+	// issued is in Unix nanoseconds.
+	issued int64
+}
+
+// parseTicket returns nil if the text is not a ticket, or has expired. It does not check the signature.
+func parseTicket(text string, now time.Time) *ticket {
+	user, rest, _ := strings.Cut(text, ":")
+	digits, _, _ := strings.Cut(rest, ":")
+	issued, err := strconv.ParseInt(digits, 10, 64)
+	if err != nil || now.Sub(time.Unix(0, issued)) >= TicketLasts {
+		return nil
+	}
+	return &ticket{text: text, user: user, issued: issued}
+}
 
 // Ticket returns a ticket for a logged-in user, and "" for any other caller.
 func (l *Login) Ticket(now time.Time) string {
@@ -24,55 +38,63 @@ func (l *Login) Ticket(now time.Time) string {
 		return ""
 	}
 	s := l.resolve()
-	return s.by.ticket(&s.user.User, now)
+	users := &s.by.users
+	// The last ended ticket may be from a clock that is ahead of this one. It must not end this ticket too.
+	return users.sign(&s.user.User, max(now.UnixNano(), users.Logouts[s.user.Name]+1))
 }
 
-// Redeem logs a caller in with a browser's login ticket. If the ticket is invalid, the caller is
+// Redeem logs a caller in with a browser's login ticket. While the ticket is invalid, the caller is
 // treated as if it had presented none.
-func (g *Guard) Redeem(c Caller, ticket string, now time.Time) *Login {
+func (g *Guard) Redeem(c Caller, text string, now time.Time) *Login {
 	if g == nil {
 		return nil
 	}
-	if user, issued, ok := g.index.Load().verify(ticket, now); ok {
-		g.mu.Lock()
-		// The uptime is monotonic. A start time would lock everybody out after the wall clock is set back.
-		if now.Sub(issued) <= now.Sub(g.started) && issued.After(g.revoked[user]) {
-			c.User = user
+	return &Login{guard: g, caller: c, ticket: parseTicket(text, now)}
+}
+
+// ByTicket reports whether the caller is logged in with a valid ticket.
+func (l *Login) ByTicket() bool {
+	return l != nil && l.ticket != nil && l.guard.index.Load().users.accepts(l.ticket)
+}
+
+// TicketCookie returns the name of the cookie that holds a ticket. Browsers ignore the port when they
+// choose cookies, so each cluster has its own name. It derives from the user list, which a node
+// also has while its stores are down.
+func (g *Guard) TicketCookie() string {
+	sum := sha256.Sum256([]byte("cookie " + g.Key()))
+	return "seqsvr-login-" + hex.EncodeToString(sum[:4])
+}
+
+// LogOut returns a copy of the list that refuses a ticket, together with the earlier tickets of its user.
+// The list stays the same if it refuses the ticket already.
+func (u Users) LogOut(text string, now time.Time) Users {
+	ended := parseTicket(text, now)
+	if ended == nil || !u.accepts(ended) {
+		return u
+	}
+	logouts := map[string]int64{ended.user: ended.issued}
+	for user, issued := range u.Logouts {
+		// Keep a logout well beyond its ticket's end, because the nodes' clocks may differ.
+		if user != ended.user && now.Sub(time.Unix(0, issued)) < 2*TicketLasts {
+			logouts[user] = issued
 		}
-		g.mu.Unlock()
 	}
-	return g.Login(c, "")
+	u.Version, u.Minor, u.Logouts = u.Version+1, u.Minor+1, logouts
+	return u
 }
 
-// Revoke ends a ticket on this node, together with the earlier tickets of its user. It reports
-// whether the ticket is genuine and has not expired, in which case other nodes may still accept it.
-func (g *Guard) Revoke(ticket string, now time.Time) bool {
-	if g == nil {
-		return false
-	}
-	user, issued, ok := g.index.Load().verify(ticket, now)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if ok && issued.After(g.revoked[user]) {
-		g.revoked[user] = issued
-	}
-	return ok
+// accepts reports whether a ticket is genuine, and no logout has ended it.
+func (u *Users) accepts(t *ticket) bool {
+	at, known := u.find(t.user)
+	return known && t.issued > u.Logouts[t.user] && hmac.Equal([]byte(t.text), []byte(u.sign(&u.List[at], t.issued)))
 }
 
-// verify checks a ticket's signature and its age.
-func (k *userIndex) verify(ticket string, now time.Time) (user string, issued time.Time, ok bool) {
-	user, rest, _ := strings.Cut(ticket, ":")
-	digits, _, _ := strings.Cut(rest, ":")
-	m, known := k.byName[user]
-	nanoseconds, err := strconv.ParseInt(digits, 10, 64)
-	issued = time.Unix(0, nanoseconds)
-	return user, issued, known && err == nil && now.Sub(issued) < TicketLasts && hmac.Equal([]byte(ticket), []byte(k.ticket(&m.User, issued)))
-}
-
-func (k *userIndex) ticket(u *User, issued time.Time) string {
-	text := fmt.Sprintf("%s:%d", u.Name, issued.UnixNano())
-	h := hmac.New(sha256.New, k.key[:])
-	fmt.Fprintf(h, "ticket issued %s ", text)
-	h.Write(u.Token[:])
+// sign returns the text of a ticket. Its signature differs from that of releases up to 0.14.0, whose
+// logouts were not stored.
+func (u *Users) sign(user *User, issued int64) string {
+	text := fmt.Sprintf("%s:%d", user.Name, issued)
+	h := hmac.New(sha256.New, []byte(u.Key))
+	fmt.Fprintf(h, "login ticket %s ", text)
+	h.Write(user.Token[:])
 	return text + ":" + hex.EncodeToString(h.Sum(nil))
 }

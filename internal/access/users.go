@@ -18,6 +18,8 @@ const (
 	// nameMax limits the names of users and spaces, and prefixMax limits key prefixes. Both are in
 	// bytes.
 	nameMax, prefixMax = 64, 128
+	// redisDatabasesMax limits Users.RedisDatabases, in bytes.
+	redisDatabasesMax = 64 << 10
 )
 
 // User is an account with a role and optional restrictions.
@@ -48,6 +50,9 @@ func (u *User) mayUse(space string) bool {
 
 // Users is the cluster's user list. While it is empty, every caller may do everything. The list is
 // never changed in place, so a copy of the struct is a snapshot.
+//
+// The struct also holds the other facts on which all nodes must agree before they serve a caller. Every
+// node receives it at the start of its session, and reports the version that it enforces.
 type Users struct {
 	// Version increases with each change. Zero means that the list has never been changed.
 	Version uint64
@@ -58,6 +63,36 @@ type Users struct {
 	List []User
 	// Cutover is the running cutover, or nil if there is none. It is never changed in place.
 	Cutover *Cutover
+	// RedisDatabases maps Redis databases to spaces, in the text form of package rediskey. It is nil until
+	// the cluster has taken the mapping from its nodes' settings. It is never changed in place.
+	RedisDatabases *string `since:"11"`
+	// Logouts has, for each user who has logged out lately, the time (Unix ns) at which the latest ended
+	// ticket was issued. It is never changed in place.
+	Logouts map[string]int64 `since:"11"`
+	// Minor counts those increases of Version that do not call for a new backup.
+	Minor uint64 `since:"11"`
+}
+
+// WithRedisDatabases returns a copy of the list that has the given mapping.
+func (u Users) WithRedisDatabases(text string) (Users, error) {
+	if len(text) > redisDatabasesMax {
+		return u, fmt.Errorf("the Redis databases would take %d bytes, and at most %d are allowed", len(text), redisDatabasesMax)
+	}
+	if text == "" {
+		u.Minor++ // A cluster from an older backup arrives at the empty mapping by itself.
+	}
+	u.Version++
+	u.RedisDatabases = &text
+	return u, nil
+}
+
+// RedisDatabases returns Users.RedisDatabases of the list that the node enforces. The pointer is
+// another one whenever the mapping has changed.
+func (g *Guard) RedisDatabases() *string {
+	if g == nil {
+		return nil
+	}
+	return g.index.Load().users.RedisDatabases
 }
 
 // Add returns a copy of the list with the user added. It also sets Users.Key to key, unless
@@ -77,7 +112,8 @@ func (u Users) Add(user User, key string) (Users, error) {
 	case user.Token != (TokenHash{}) && slices.ContainsFunc(u.List, func(o User) bool { return o.Token == user.Token }):
 		return u, fmt.Errorf("another user has the token of %q: make a new one", user.Name)
 	}
-	next := Users{Version: u.Version + 1, Key: cmp.Or(u.Key, key), List: slices.Insert(slices.Clone(u.List), at, user), Cutover: u.Cutover}
+	next := u
+	next.Version, next.Key, next.List = u.Version+1, cmp.Or(u.Key, key), slices.Insert(slices.Clone(u.List), at, user)
 	if next.Key == "" {
 		return u, errors.New("adding the first user requires a node key")
 	}
@@ -95,7 +131,8 @@ func (u Users) Remove(name string) (Users, error) {
 	if !there {
 		return u, fmt.Errorf("there is no user %q", name)
 	}
-	next := Users{Version: u.Version + 1, Key: u.Key, List: slices.Delete(slices.Clone(u.List), at, at+1), Cutover: u.Cutover}
+	next := u
+	next.Version, next.List = u.Version+1, slices.Delete(slices.Clone(u.List), at, at+1)
 	if len(next.List) > 0 && !next.hasAdmin() {
 		return u, fmt.Errorf("user %q is the last administrator: add another one first, or remove the other users first", name)
 	}

@@ -49,7 +49,6 @@ const (
 	MoveStalled         Kind = "move_stalled"
 	CutoverFailing      Kind = "cutover_failing"
 	RedisUnreachable    Kind = "redis_unreachable"
-	redisMappingDiffers Kind = "redis_mapping_differs"
 	overloaded          Kind = "overloaded"
 	watchLimit          Kind = "watch_limit"
 )

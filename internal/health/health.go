@@ -111,7 +111,6 @@ func Problems(sets []Set, moves []*seqpb.MoveStatus, now time.Time) []Problem {
 		found = append(found, sets[i].problems(now)...)
 	}
 	found = append(found, checkUploads(sets)...)
-	found = append(found, checkRedisMappings(sets)...)
 	for _, m := range moves {
 		found = append(found, checkMove(m, sets)...)
 	}

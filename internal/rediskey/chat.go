@@ -20,18 +20,18 @@ func (dbs Databases) PassesOverChat(spaces []terms.Space) bool {
 
 // MapToChat is the remedy for the clients of a Redis database.
 func MapToChat(db int) string {
-	return fmt.Sprintf("set redis_databases to %d=uid+%s on every AllocSvr (keep its other entries)", db, chatSpace)
+	return fmt.Sprintf("run seqctl redis map %d=uid+%s", db, chatSpace)
 }
 
 // AmbiguousNames returns the refusal for the names of database 0 if [Databases.PassesOverChat], and nil otherwise.
-// A node that lacks the setting cannot know in which space the other nodes count.
+// Only the operator knows in which space the applications expect their counters.
 func (dbs Databases) AmbiguousNames(spaces []terms.Space) error {
 	if !dbs.PassesOverChat(spaces) {
 		return nil
 	}
 	db, _ := dbs.Select(0, spaces) // PassesOverChat has checked this.
-	return fmt.Errorf("database 0 could mean space %s or %s: give every node the same redis_databases: "+
-		"0=%s continues the names that were counted without that setting, and %s counts in %[2]s",
+	return fmt.Errorf("database 0 could mean space %s or %s: seqctl redis map 0=%s continues the names that were "+
+		"counted without a mapping, and seqctl redis map %s counts in %[2]s",
 		db.Names.Name, chatSpace, db, ForChat(spaces))
 }
 

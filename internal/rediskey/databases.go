@@ -22,18 +22,15 @@ func (db Database) String() string {
 	return cmp.Or(db.UIDs, db.Names).Name
 }
 
-// Databases maps Redis database numbers to the names of key spaces. It holds the redis_databases
-// setting.
+// Databases maps Redis database numbers to the names of key spaces. It holds the cluster's mapping,
+// or a node's setting redis_databases.
 type Databases map[int][]string
 
 // SettingHelp describes the setting.
-const SettingHelp = "spaces of Redis database numbers, each NUMBER=SPACE or NUMBER=UID_SPACE+NAME_SPACE; must be the same on all nodes"
+const SettingHelp = "spaces of Redis database numbers, each NUMBER=SPACE or NUMBER=UID_SPACE+NAME_SPACE; the cluster stores those that it lacks"
 
 // LifetimesHelp describes the setting redis_ignore_lifetimes.
 const LifetimesHelp = "accept and ignore the lifetimes of Redis keys, which are otherwise errors; counters never expire"
-
-// ConfigName is the parameter name under which Redis CONFIG GET reports the database mapping.
-const ConfigName = "seqsvr-databases"
 
 // ParseDatabases reads entries such as "3=uid+conv" and "4=orders".
 func ParseDatabases(entries []string) (Databases, error) {
@@ -66,20 +63,24 @@ func (dbs Databases) String() string {
 // database 0 also uses the first space that has string keys. A default never shares a space with another
 // database, except that database 0 always has its default.
 func (dbs Databases) Select(n int, spaces []terms.Space) (db Database, err error) {
+	if slices.Equal(dbs[n], disputed) {
+		return db, fmt.Errorf("database %d has no space, because the nodes' redis_databases differed: advance each key to the highest of its "+
+			"numbers in their spaces, and choose one with seqctl redis map %[1]d=SPACE", n)
+	}
 	if names := dbs[n]; names != nil {
 		for _, name := range names {
 			i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.Name == name })
 			if i < 0 {
-				return Database{}, fmt.Errorf("redis_databases maps database %d to the unknown space %q", n, name)
+				return Database{}, fmt.Errorf("database %d is mapped to the unknown space %q", n, name)
 			}
 			if !db.add(&spaces[i]) {
-				return Database{}, fmt.Errorf("redis_databases maps database %d to two spaces of %ss", n, spaces[i].Kind)
+				return Database{}, fmt.Errorf("database %d is mapped to two spaces of %ss", n, spaces[i].Kind)
 			}
 		}
 		return db, nil
 	}
 	if n < 0 || n >= len(spaces) {
-		return db, fmt.Errorf("DB index is out of range: use database 0, or map database %d to a space with the redis_databases setting", n)
+		return db, fmt.Errorf("DB index is out of range: use database 0, or give database %d a space with seqctl redis map %[1]d=SPACE", n)
 	}
 	db.add(&spaces[n])
 	for i := 1; n == 0 && db.Names == nil && i < len(spaces); i++ {
@@ -87,10 +88,20 @@ func (dbs Databases) Select(n int, spaces []terms.Space) (db Database, err error
 	}
 	if other, shared := dbs.otherUser(n, spaces); shared {
 		return Database{}, fmt.Errorf("database %d has no space, because %s belongs to database %d: if it has counted there before, "+
-			"add it to the setting on every node, as in redis_databases: [\"%[1]d=%[2]s\"]; otherwise add a space for it, and map it to that",
+			"run seqctl redis map %[1]d=%[2]s; otherwise add a space for it, and map it to that",
 			n, spaces[n].Name, other)
 	}
 	return db, nil
+}
+
+// Numbers returns, in ascending order, the databases that have an entry or could have a default.
+func (dbs Databases) Numbers(spaces []terms.Space) []int {
+	numbers := slices.Collect(maps.Keys(dbs))
+	for n := range spaces {
+		numbers = append(numbers, n)
+	}
+	slices.Sort(numbers)
+	return slices.Compact(numbers)
 }
 
 // otherUser returns another database that spaces[n] belongs to. Database 0's default counts even if that database is

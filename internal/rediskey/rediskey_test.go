@@ -52,7 +52,7 @@ func TestRedisDatabaseNumbersMapToConfiguredSpaces(t *testing.T) {
 		db        int
 		key, want string
 	}{
-		{0, "7", "in uid"}, {0, "13800000000", "in conv"}, {1, "7", `["1=conv"]`}, {2, "7", "out of range"},
+		{0, "7", "in uid"}, {0, "13800000000", "in conv"}, {1, "7", "seqctl redis map 1=conv"}, {2, "7", "out of range"},
 		{3, "7", "in uid"}, {3, "a", "in conv"}, {4, "a", "not an integer"}, {5, "a", "unknown space"}, {6, "a", "two spaces"},
 	} {
 		var counter Counter

@@ -17,9 +17,7 @@ func TestAboveStartsOnlyAnUnusedIDGenerator(t *testing.T) {
 	c := start(t, o)
 	u := usersOf(t, c.Endpoints().RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
-	c.AwaitUsers(t)
 	app := u.add(&seqpb.User{Name: "app", Role: "allocate"})
-	c.AwaitUsers(t)
 	for i, step := range []struct {
 		token, above string
 		allowed      bool

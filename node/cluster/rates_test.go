@@ -23,9 +23,7 @@ func TestRateLimitAppliesToEveryProtocol(t *testing.T) {
 	at, ctx := c.Endpoints(), within(t, 30*time.Second)
 	u := usersOf(t, at.RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
-	c.AwaitUsers(t)
 	slow := u.add(&seqpb.User{Name: "slow", Role: "allocate", Rate: 1})
-	c.AwaitUsers(t)
 
 	conn, err := rpc.Dialer{}.Seq(at.RPC)
 	must(t, err)

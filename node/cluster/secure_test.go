@@ -197,7 +197,6 @@ func TestClientCertificateAuthenticatesUser(t *testing.T) {
 			t.Fatalf("%s: %v, %v", u.Name, rep.GetRefusal(), err)
 		}
 	}
-	c.AwaitUsers(t)
 	sdk, err := client.Dial(ctx, c.Addrs(), client.WithTLS(ann))
 	must(t, err)
 	defer sdk.Close()

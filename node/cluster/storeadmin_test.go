@@ -38,7 +38,6 @@ func TestFollowersAuthorizeAndRedirectAdminRPCs(t *testing.T) {
 	u := usersOf(t, c.Endpoints().RPC)
 	u.token = u.add(&seqpb.User{Name: "admin", Role: "admin"})
 	reader := u.add(&seqpb.User{Name: "reader", Role: "read"})
-	c.AwaitUsers(t)
 	if r, err := follower.Undrain(access.WithToken(ctx, reader), a1); status.CodeOf(err) != seqpb.Code_CODE_UNAUTHORIZED {
 		t.Errorf("Undrain as a reader: %v, %v", r, err)
 	}

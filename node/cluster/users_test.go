@@ -73,7 +73,6 @@ func TestNodeWithoutUserListForwardsCallerToken(t *testing.T) {
 	c := start(t, o)
 	u := usersOf(t, c.Endpoints().RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
-	c.AwaitUsers(t)
 	c.Alloc(0).Guard().Replace(access.Users{})
 	u.add(&seqpb.User{Name: "im", Role: "allocate"})
 }
@@ -94,14 +93,12 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 	boss := u.add(&seqpb.User{Name: "boss", Role: "admin"})
 	im := u.add(&seqpb.User{Name: "im", Role: "allocate", Space: "conv", Prefix: "im:"})
 	alloc(t, old, 1)
-	c.AwaitUsers(t)
 	u.token = boss
 	u.remove(access.Anonymous)
 	testenv.Eventually(t, waitTimeout, "who has not logged in is refused on an open connection", func() bool {
 		_, err := old.Alloc(ctx, client.UID(1))
 		return errors.Is(err, client.ErrUnauthorized)
 	})
-	c.AwaitUsers(t)
 
 	t.Run("SDK", func(t *testing.T) {
 		if _, err := client.Dial(ctx, c.Addrs()); !errors.Is(err, client.ErrUnauthorized) {
@@ -254,7 +251,6 @@ func TestNodeUsesCachedUsersWhileStoresAreDown(t *testing.T) {
 	u := usersOf(t, c.Endpoints().RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
 	m := c.allocs[0]
-	c.AwaitUsers(t)
 	c.stores[0].running = false
 	c.stores[0].node.Kill()
 	m.running = false
@@ -283,7 +279,6 @@ func TestEventLogRecordsOperatorActionsAndNodeEvents(t *testing.T) {
 	at := c.Endpoints()
 	u := usersOf(t, at.RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
-	c.AwaitUsers(t)
 	admin, err := rpc.Dialer{}.Admin(at.RPC)
 	must(t, err)
 	defer admin.Close()

@@ -158,7 +158,6 @@ func withUsers(t *testing.T, list ...*seqpb.User) (*Cluster, *users, map[string]
 	for _, user := range list {
 		tokens[user.Name] = u.add(user)
 	}
-	c.AwaitUsers(t)
 	return c, u, tokens
 }
 

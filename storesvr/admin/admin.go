@@ -55,6 +55,8 @@ type Config struct {
 	SpaceKeys func() (keys []*seqpb.SpaceKeys, age time.Duration)
 	// Missing returns the path of a data file that was deleted or replaced while in use, or "".
 	Missing func() string
+	// Guard authorizes this node's callers. It may be nil.
+	Guard *access.Guard
 	// Certs are the node's certificates, for the status report. It is nil without TLS.
 	Certs *certs.Own
 	// InitialAdmin names the administrator created at bootstrap. Restoring a backup replaces this

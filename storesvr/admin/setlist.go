@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/health"
@@ -77,6 +78,8 @@ func (o overview) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.Sta
 	if len(s.Stores) == 0 {
 		return nil, errNobodyToAsk
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	type answer struct {
 		rep *seqpb.StatusReply
 		err error
@@ -97,7 +100,10 @@ func (o overview) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.Sta
 		switch {
 		case a.err != nil:
 			errs = append(errs, a.err)
-		case out == nil || hasMoreLeases(a.rep, out):
+		case isFromLeader(a.rep):
+			out = a.rep
+			cancel() // A silent store would only delay the result.
+		case out == nil:
 			out = a.rep
 		}
 	}
@@ -107,16 +113,7 @@ func (o overview) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.Sta
 	return out, nil
 }
 
-func hasMoreLeases(a, b *seqpb.StatusReply) bool {
-	count := func(r *seqpb.StatusReply) (n int) {
-		for _, s := range r.Sets {
-			for _, a := range s.Allocs {
-				if a.LeaseMs > 0 {
-					n++
-				}
-			}
-		}
-		return n
-	}
-	return count(a) > count(b)
+// isFromLeader reports whether a status is the leader's own. Other stores do not have the leader's report.
+func isFromLeader(rep *seqpb.StatusReply) bool {
+	return len(rep.Sets) > 0 && slices.ContainsFunc(rep.Sets[0].Stores, func(s *seqpb.StoreStatus) bool { return s.Role == "leader" && s.Report != nil })
 }

@@ -80,6 +80,9 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 	set.ClockMs = uint64(time.Now().UnixMilli())
 	set.Ranges = sets.Texts(sets.Live(m.Ranges, m.Spaces()), m.Spaces())
 	set.DroppedSpaces = terms.DroppedNames(m.Spaces())
+	if stored := m.Users.RedisDatabases; stored != nil {
+		set.RedisDatabases, set.RedisDatabasesStored = *stored, true
+	}
 	set.Stores = o.storeStatuses(&m, applied)
 	for _, sp := range m.Spaces() {
 		if sp.Exact && !m.Switching(sp) && !sp.Dropped {
@@ -123,7 +126,7 @@ func (o overview) addBackups(set *seqpb.SetStatus) {
 }
 
 func (o overview) report(m *state.Meta) *seqpb.NodeReport {
-	r := &seqpb.NodeReport{}
+	r := &seqpb.NodeReport{NextUsersVersion: o.cfg.Guard.NextVersion()}
 	disk := o.group.Speeds().Disk
 	r.LogWriteUs, r.DiskSlow = uint64(disk.Typical.Microseconds()), disk.Slow
 	if disk.Stalled {

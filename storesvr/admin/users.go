@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/seqsvr/seqsvr/internal/access"
@@ -25,14 +26,14 @@ func (d directory) UserAdd(ctx context.Context, q *seqpb.UserAddRequest) (rep *s
 	if err != nil {
 		return rep, status.Invalidf("%v", err)
 	}
-	return rep, d.changeUsers(ctx, state.PutUser{User: user, Key: access.NewToken()}, func(u access.Users) (access.Users, error) { return u.Add(user, "any") })
+	return rep, d.changeUsers(ctx, rep, state.PutUser{User: user, Key: access.NewToken()}, func(u access.Users) (access.Users, error) { return u.Add(user, "any") })
 }
 
 // UserRemove removes a user, which also ends the user's open streams.
 func (d directory) UserRemove(ctx context.Context, q *seqpb.UserRemoveRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
 	defer d.audit(ctx, "remove user", q.Name, &rep.Refusal, &err)
-	return rep, d.decideUsers(ctx, func(m *state.Meta) (state.Command, error) {
+	return rep, d.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
 		next, err := m.Users.RemoveWithOldToken(q.Name)
 		if err == nil && len(next.List) == 0 && q.Name != access.Anonymous {
 			return nil, fmt.Errorf("user %q is the last user, and without users everybody is served: add another administrator first; "+
@@ -50,7 +51,7 @@ func (d directory) UserRemove(ctx context.Context, q *seqpb.UserRemoveRequest) (
 func (d directory) userUpdate(ctx context.Context, q *seqpb.UserUpdate) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
 	defer d.audit(ctx, "update user", q.User.GetName()+": "+strings.Join(q.Fields, ", "), &rep.Refusal, &err)
-	return rep, d.decideUsers(ctx, func(m *state.Meta) (state.Command, error) {
+	return rep, d.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
 		if end := rotationEnd(q.Fields); end != nil {
 			var keep access.TokenHash
 			copy(keep[:], q.User.GetTokenHash())
@@ -63,6 +64,27 @@ func (d directory) userUpdate(ctx context.Context, q *seqpb.UserUpdate) (rep *se
 		})
 		return state.RestoreUsers{Users: next}, cmp.Or(invalid, err)
 	})
+}
+
+// Logout ends a login ticket on all nodes.
+func (d directory) Logout(ctx context.Context, q *seqpb.LogoutRequest) (rep *seqpb.UserChangeReply, err error) {
+	rep = &seqpb.UserChangeReply{}
+	defer d.refused(&rep.Refusal, &err)
+	return rep, d.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
+		next := m.Users.LogOut(q.Ticket, time.Now())
+		if next.Version == m.Users.Version {
+			return nil, nil
+		}
+		return state.RestoreUsers{Users: next}, requireUpgraded(m, "logouts")
+	})
+}
+
+// requireUpgraded returns an error while the cluster's version is too low to store logouts and Redis databases.
+func requireUpgraded(m *state.Meta, what string) error {
+	if m.ClusterVersion() < state.LogoutsVersion {
+		return fmt.Errorf("the cluster stores %s once all nodes are upgraded", what)
+	}
+	return nil
 }
 
 // rotationEnd returns the function with which an update ends a token rotation, or nil for any other
@@ -104,15 +126,28 @@ func setFields(u *access.User, q *seqpb.UserUpdate) (err error) {
 
 // changeUsers commits a command only if a trial run on the current user list succeeds. This keeps
 // rejected changes out of the Raft log.
-func (d directory) changeUsers(ctx context.Context, c state.Command, tried func(access.Users) (access.Users, error)) error {
-	return d.decideUsers(ctx, func(m *state.Meta) (state.Command, error) {
+func (d directory) changeUsers(ctx context.Context, rep *seqpb.UserChangeReply, c state.Command, tried func(access.Users) (access.Users, error)) error {
+	return d.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
 		_, err := tried(m.Users)
 		return c, err
 	})
 }
 
-// decideUsers commits the command that the callback derives from the current user list.
-func (d directory) decideUsers(ctx context.Context, decide func(*state.Meta) (state.Command, error)) error {
+// decideUsers commits the command that the callback derives from the current user list, and waits until
+// the nodes enforce the result. The command is nil if nothing needs to change.
+func (d directory) decideUsers(ctx context.Context, rep *seqpb.UserChangeReply, decide func(*state.Meta) (state.Command, error)) error {
+	if err := d.commitUsers(ctx, decide); err != nil {
+		return err
+	}
+	var version uint64
+	if err := d.group.Read(func(st *state.State) { version = st.Users.Version }); err != nil {
+		return err
+	}
+	rep.Unconfirmed = overview(d).awaitEnforced(ctx, version)
+	return nil
+}
+
+func (d directory) commitUsers(ctx context.Context, decide func(*state.Meta) (state.Command, error)) error {
 	d.users.Lock()
 	defer d.users.Unlock()
 	if err := d.requireDirectoryLeader(); err != nil {
@@ -130,7 +165,7 @@ func (d directory) decideUsers(ctx context.Context, decide func(*state.Meta) (st
 	if invalid != nil {
 		return status.Invalidf("%v", invalid)
 	}
-	if ctx.Err() != nil {
+	if c == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
 	// Ignore cancellation by the caller, so that the user list stays locked until the commit ends.
@@ -184,16 +219,16 @@ func (d directory) CutoverBegin(ctx context.Context, q *seqpb.CutoverBeginReques
 		return rep, err
 	}
 	if running != nil && running.ID == c.ID && *running != c {
-		return rep, d.changeUsers(ctx, state.BeginCutover{Cutover: c, Reconnect: true}, func(u access.Users) (access.Users, error) { return u.Reconnect(c) })
+		return rep, d.changeUsers(ctx, rep, state.BeginCutover{Cutover: c, Reconnect: true}, func(u access.Users) (access.Users, error) { return u.Reconnect(c) })
 	}
-	return rep, d.changeUsers(ctx, state.BeginCutover{Cutover: c, Key: access.NewToken()}, func(u access.Users) (access.Users, error) { return u.Begin(c, "any") })
+	return rep, d.changeUsers(ctx, rep, state.BeginCutover{Cutover: c, Key: access.NewToken()}, func(u access.Users) (access.Users, error) { return u.Begin(c, "any") })
 }
 
 // CutoverEnd ends a cutover, after which the nodes no longer contact the Redis server.
 func (d directory) CutoverEnd(ctx context.Context, q *seqpb.CutoverEndRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
 	defer d.audit(ctx, "end cut-over", q.Id, &rep.Refusal, &err)
-	return rep, d.changeUsers(ctx, state.EndCutover{ID: q.Id}, func(u access.Users) (access.Users, error) { return u.End(q.Id) })
+	return rep, d.changeUsers(ctx, rep, state.EndCutover{ID: q.Id}, func(u access.Users) (access.Users, error) { return u.End(q.Id) })
 }
 
 // CutoverGet returns the settings of the running Redis cutover, without the password.

@@ -42,7 +42,8 @@ type Coverage struct {
 	PeakRate uint64    `json:"peak_rate"`
 	Floor    terms.Seq `json:"floor"`
 	// Ranges is a checksum of the Set's key ranges. The directory Set also includes the time of
-	// each space's last switch to or from exact, and its revision. Users is the version of the user list.
+	// each space's last switch to or from exact, and its revision. Users is the version of the user list,
+	// without its minor changes.
 	Ranges uint32 `json:"ranges"`
 	Users  uint64 `json:"users"`
 }
@@ -66,7 +67,7 @@ func (m *Meta) Coverage(r growth.Reading, now time.Time) Coverage {
 		Floor: m.Untouched, Ranges: crc32.ChecksumIEEE(ranges),
 	}
 	if m.Directory != nil {
-		c.Users = m.Users.Version
+		c.Users = m.Users.Version - m.Users.Minor
 	}
 	return c
 }
@@ -90,7 +91,7 @@ func (c Coverage) Outdated(now Coverage) string {
 	case c.Ranges != now.Ranges:
 		return "a space was added, switched or dropped, or keys were moved"
 	case c.Users < now.Users:
-		return "the users or the cutover changed"
+		return "the users, the Redis databases or the cutover changed"
 	}
 	return ""
 }
@@ -126,7 +127,7 @@ func (m *Meta) addRestores(times []int64) {
 	m.Recovery.Restores, m.Recovery.Floor = all[max(0, len(all)-restoresKept):], m.Untouched
 }
 
-// RestoreUsers replaces the user list and the Redis cutover settings, and keeps any existing shared
+// RestoreUsers replaces the user list and all that is stored with it, but keeps any existing shared
 // secret. Users cannot be restored one by one, because adding the first turns authentication on.
 type RestoreUsers struct{ Users access.Users }
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state/growth"
@@ -19,5 +20,21 @@ func TestBackupIsOutdatedAfterKeySpaceChangesAllocationMode(t *testing.T) {
 		if why := backup.Outdated(m.Coverage(growth.Reading{}, time.UnixMilli(1))); !strings.Contains(why, "switched") {
 			t.Errorf("after a switch to exact=%t: %q", exact, why)
 		}
+	}
+}
+
+func TestBackupIsOutdatedByARedisMappingButNotByALogout(t *testing.T) {
+	m := Meta{Directory: &sets.Directory{}}
+	m.Users = access.Users{Version: 1, Key: "key", List: []access.User{{Name: "ann", Role: access.Admin, Token: access.HashToken("a")}}}
+	guard, now := access.NewGuard(), time.UnixMilli(1)
+	guard.Learn(m.Users)
+	backup := m.Coverage(growth.Reading{}, now)
+	m.Users, _ = m.Users.LogOut(guard.Login(access.Caller{}, "a").Ticket(now), now).WithRedisDatabases("")
+	if why := backup.Outdated(m.Coverage(growth.Reading{}, now)); m.Users.Version != 3 || why != "" {
+		t.Errorf("after a logout and an empty mapping, at version %d: %q", m.Users.Version, why)
+	}
+	m.Users, _ = m.Users.WithRedisDatabases("1=conv")
+	if why := backup.Outdated(m.Coverage(growth.Reading{}, now)); !strings.Contains(why, "Redis databases") {
+		t.Errorf("after a mapping: %q", why)
 	}
 }

@@ -42,6 +42,8 @@ const (
 	SettleManyVersion = 8
 	// DropSpaceVersion introduced DropSpace.
 	DropSpaceVersion = 9
+	// LogoutsVersion introduced the logouts and the Redis databases in the user list.
+	LogoutsVersion = 11
 )
 
 // The conditions below are all the ways in which the cluster version changes what a command does. Each is

@@ -90,7 +90,6 @@ func TestExampleOutlastsAMachineLossWithTLSAndAToken(t *testing.T) {
 	if err != nil || added.Refusal != nil {
 		t.Fatalf("UserAdd: %v, %v", added, err)
 	}
-	c.AwaitUsers(t)
 
 	anonymous := s
 	anonymous.Token = ""

@@ -73,8 +73,6 @@ func (s *shell) try(script string) (string, error) {
 	return string(out), err
 }
 
-var makesToken = regexp.MustCompile(`\buser (add|rotate) `)
-
 func (s *shell) run(script string, want ...string) string {
 	s.Helper()
 	out, err := s.try(script)
@@ -85,9 +83,6 @@ func (s *shell) run(script string, want ...string) string {
 		if !strings.Contains(out, w) {
 			s.Fatalf("%s: no %q in\n%s", script, w, out)
 		}
-	}
-	if makesToken.MatchString(script) {
-		testenv.PauseForUsers(s.Context())
 	}
 	return out
 }

@@ -93,12 +93,9 @@ func (n *network) startOldRedis() {
 		redis-cli -h 10.0.0.5 -n 3 SET im:seq:lobby 800; redis-cli -h 10.0.0.5 -n 3 HSET im:seq:rooms red 900`)
 }
 
-// mapDatabase gives every node the page's first example of redis_databases.
+// mapDatabase runs the page's first example of a mapping.
 func (n *network) mapDatabase(p *page) {
-	setting := n.find(p.text, "`(redis_databases: [^`]+)`")
-	stop(n.nodes...)
-	n.run("for f in cluster/n?/seqsvr.yaml; do sed -i /^redis_databases/d $f; echo '" + setting + "' >> $f; done")
-	startAll(n.nodes...)
+	n.run(n.find(p.text, "`(seqctl redis map [^`]+)`"))
 }
 
 func (n *network) expectName(space, name string, want int) {

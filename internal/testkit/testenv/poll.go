@@ -1,7 +1,6 @@
 package testenv
 
 import (
-	"context"
 	"errors"
 	"time"
 )
@@ -51,13 +50,4 @@ func Eventually(t T, within time.Duration, what string, done func() bool) time.D
 		}
 		return nil
 	})
-}
-
-// PauseForUsers waits as long as the manual tells a script to wait after a change to the users. It is
-// for tests that act as an operator, and cannot look into the nodes.
-func PauseForUsers(ctx context.Context) {
-	select {
-	case <-time.After(time.Second):
-	case <-ctx.Done():
-	}
 }

@@ -26,7 +26,8 @@ func RetryOf(request any) Retry {
 		return Quick
 	case *seqpb.RecordEventRequest: // A repeated audit entry is better than a missing one.
 		return Quick
-	case *seqpb.SetAbortRequest, *seqpb.SpaceAddRequest, *seqpb.SpaceSetRequest, *seqpb.MoveLeaderRequest:
+	case *seqpb.SetAbortRequest, *seqpb.SpaceAddRequest, *seqpb.SpaceSetRequest, *seqpb.MoveLeaderRequest,
+		*seqpb.RedisMapRequest, *seqpb.LogoutRequest:
 		return Idempotent
 	case *seqpb.DrainRequest:
 		return onlyIf(!q.GetRemove(), Quick)

@@ -143,7 +143,6 @@ func (f *fixture) addUser(t *testing.T, u user, rate uint32) {
 	if err != nil || rep.Refusal != nil {
 		t.Fatal(rep, err)
 	}
-	f.AwaitUsers(t)
 }
 
 // keys returns n unused keys that all have the same owner, and that owner's address.

@@ -3,11 +3,10 @@ package httpapi
 import (
 	"context"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/node/internal/httpd"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -36,58 +35,33 @@ func (a *API) login(w http.ResponseWriter, r *http.Request) error {
 		return &access.DeniedError{Code: seqpb.Code_CODE_UNAUTHORIZED, NeedsLogin: true, Text: "the token matches no user"}
 	}
 	if ticket := l.Ticket(time.Now()); ticket != "" {
-		setCookie(w, r, ticket, int(access.TicketLasts.Seconds()))
+		a.setCookie(w, r, ticket, int(access.TicketLasts.Seconds()))
 	}
 	return writeJSON(w, loggedIn{l.User()})
 }
 
-// logout deletes the session cookie, and makes the nodes refuse any copy of it.
+// logout deletes the session cookie, and makes the nodes refuse any copy of it. It deletes the cookie even if
+// the cluster cannot store the logout, because the user may be about to leave the browser to somebody else.
 func (a *API) logout(w http.ResponseWriter, r *http.Request) error {
-	cookie, err := r.Cookie(httpd.TicketCookie)
-	if err == nil && a.cfg.Guard.Revoke(cookie.Value, time.Now()) && r.Header.Get(forwardedLogoutHeader) == "" {
-		a.forwardLogout(context.WithoutCancel(r.Context()), cookie)
+	a.setCookie(w, r, "", -1)
+	cookie, err := r.Cookie(a.cfg.Guard.TicketCookie())
+	if err != nil || !a.cfg.Guard.Redeem(access.Caller{}, cookie.Value, time.Now()).ByTicket() {
+		return writeJSON(w, loggedIn{})
 	}
-	setCookie(w, r, "", -1)
+	// The call is the node's own, and it must not end if the browser is closed.
+	ctx := access.WithToken(context.Background(), a.cfg.Guard.Key())
+	if _, err := callAdmin(ctx, a, "", (*rpc.AdminConn).Logout, &seqpb.LogoutRequest{Ticket: cookie.Value}); err != nil {
+		return &problem{
+			Status: http.StatusServiceUnavailable, Kind: "logout_not_stored",
+			Detail: "the cookie is deleted, but a copy of it may stay valid until it expires: " + err.Error(),
+			Remedy: "to end all copies, log in and out again once the cluster is healthy and upgraded",
+		}
+	}
 	return writeJSON(w, loggedIn{})
 }
 
-// forwardedLogoutHeader marks a logout that comes from another node, and must not be forwarded again.
-const forwardedLogoutHeader = "Seqsvr-Forwarded-Logout"
-
-// forwardLogout repeats a logout on every node that it can reach. All nodes accept the same cookie, so
-// that the console works behind a load balancer.
-func (a *API) forwardLogout(ctx context.Context, cookie *http.Cookie) {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-	defer cancel()
-	c, err := a.cfg.Client(ctx)
-	if err != nil {
-		return
-	}
-	scheme, transport := "http", &http.Transport{TLSClientConfig: a.cfg.Dialer.TLS, DisableKeepAlives: true}
-	if a.cfg.Dialer.TLS != nil {
-		scheme = "https"
-	}
-	var told sync.WaitGroup
-	for _, set := range c.Routes().Sets {
-		for _, n := range set.Nodes {
-			q, err := http.NewRequestWithContext(ctx, http.MethodPost, scheme+"://"+n.HTTPAddr+"/v1/logout", nil)
-			if err != nil || n.HTTPAddr == "" {
-				continue
-			}
-			q.Header.Set(forwardedLogoutHeader, "1")
-			q.AddCookie(cookie)
-			told.Go(func() {
-				if reply, err := transport.RoundTrip(q); err == nil {
-					reply.Body.Close()
-				}
-			})
-		}
-	}
-	told.Wait()
-}
-
-func setCookie(w http.ResponseWriter, r *http.Request, value string, maxAge int) {
+func (a *API) setCookie(w http.ResponseWriter, r *http.Request, value string, maxAge int) {
 	http.SetCookie(w, &http.Cookie{
-		Name: httpd.TicketCookie, Value: value, Path: "/", MaxAge: maxAge, HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode,
+		Name: a.cfg.Guard.TicketCookie(), Value: value, Path: "/", MaxAge: maxAge, HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode,
 	})
 }

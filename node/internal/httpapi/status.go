@@ -10,7 +10,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/node/internal/httpd"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
 	"github.com/seqsvr/seqsvr/sets"
@@ -65,10 +64,10 @@ func mayOperate(r *http.Request) bool {
 	return access.LoginOf(r.Context()).May(access.RuleOf(access.HTTP, "POST /v1/admin/drain")) == nil
 }
 
-// cookieUser returns the request's user if it has a login cookie, and otherwise "".
+// cookieUser returns the request's user if it has a valid login cookie, and otherwise "".
 func cookieUser(r *http.Request) string {
 	login := access.LoginOf(r.Context())
-	if _, err := r.Cookie(httpd.TicketCookie); err != nil || login == nil {
+	if !login.ByTicket() {
 		return ""
 	}
 	return login.User()

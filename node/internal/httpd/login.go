@@ -11,21 +11,25 @@ import (
 )
 
 // LoginOf authenticates a request by its bearer token, the console's cookie, or its client
-// certificate.
+// certificate. A valid cookie overrides a token that is nobody's, which a sign-on proxy may have added.
 func LoginOf(g *access.Guard, r *http.Request) *access.Login {
 	caller := access.From(r.Context())
 	caller.Addr = r.RemoteAddr
-	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
-		return g.Login(caller, token)
+	token, hasToken := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	if !hasToken {
+		token = ""
 	}
-	if c, err := r.Cookie(TicketCookie); err == nil {
-		return g.Redeem(caller, c.Value, time.Now())
+	login := g.Login(caller, token)
+	if r.Header.Get("Cookie") == "" || hasToken && (login.User() != "" || login.IsNode()) {
+		return login
 	}
-	return g.Login(caller, "")
+	if c, err := r.Cookie(g.TicketCookie()); err == nil {
+		if redeemed := g.Redeem(caller, c.Value, time.Now()); redeemed.ByTicket() {
+			return redeemed
+		}
+	}
+	return login
 }
-
-// TicketCookie is the name of the cookie that holds the console's login ticket.
-const TicketCookie = "seqsvr-login"
 
 // Guarded authorizes each request before h serves it. deny writes the response for a rejected
 // request.

@@ -314,6 +314,10 @@ type SetStatus struct {
 
 	// The Set's bootstrap ID, which changes when all of its stores start empty.
 	Founding string `protobuf:"bytes,65,opt,name=founding,proto3" json:"founding,omitempty"`
+
+	// The Redis databases that the cluster stores, as in "0=uid+chat 3=orders", if it stores them yet.
+	RedisDatabases       string `protobuf:"bytes,80,opt,name=redis_databases,proto3" json:"redis_databases,omitempty"`
+	RedisDatabasesStored bool   `protobuf:"varint,81,opt,name=redis_databases_stored,proto3" json:"redis_databases_stored,omitempty"`
 }
 
 func (x *SetStatus) Reset() { *x = SetStatus{} }
@@ -516,6 +520,20 @@ func (x *SetStatus) GetFounding() string {
 		return x.Founding
 	}
 	return ""
+}
+
+func (x *SetStatus) GetRedisDatabases() string {
+	if x != nil {
+		return x.RedisDatabases
+	}
+	return ""
+}
+
+func (x *SetStatus) GetRedisDatabasesStored() bool {
+	if x != nil {
+		return x.RedisDatabasesStored
+	}
+	return false
 }
 
 type SpaceKeys struct {

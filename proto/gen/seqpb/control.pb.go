@@ -8,6 +8,42 @@ import (
 	prutal "github.com/cloudwego/prutal"
 )
 
+type RedisMapRequest struct {
+	// Entries such as "3=uid+conv". Without any, the cluster only adds what it lacks from its nodes' settings.
+	Entries []string `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+}
+
+func (x *RedisMapRequest) Reset() { *x = RedisMapRequest{} }
+
+func (x *RedisMapRequest) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *RedisMapRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *RedisMapRequest) GetEntries() []string {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+type LogoutRequest struct {
+	// The value of the console's cookie.
+	Ticket string `protobuf:"bytes,1,opt,name=ticket,proto3" json:"ticket,omitempty"`
+}
+
+func (x *LogoutRequest) Reset() { *x = LogoutRequest{} }
+
+func (x *LogoutRequest) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *LogoutRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *LogoutRequest) GetTicket() string {
+	if x != nil {
+		return x.Ticket
+	}
+	return ""
+}
+
 type MoveLeaderRequest struct {
 	Store string `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
 }
@@ -324,4 +360,6 @@ type Control interface {
 	Top(ctx context.Context, req *TopRequest) (res *TopReply, err error)
 	RecordEvent(ctx context.Context, req *RecordEventRequest) (res *RecordEventReply, err error)
 	SpaceSet(ctx context.Context, req *SpaceSetRequest) (res *SpaceSetReply, err error)
+	RedisMap(ctx context.Context, req *RedisMapRequest) (res *UserChangeReply, err error)
+	Logout(ctx context.Context, req *LogoutRequest) (res *UserChangeReply, err error)
 }

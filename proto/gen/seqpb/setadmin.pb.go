@@ -781,8 +781,12 @@ func (x *UserRemoveRequest) GetName() string {
 	return ""
 }
 
+// UserChangeReply is sent once the connected nodes enforce the change, or the wait for them has ended.
 type UserChangeReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+
+	// The nodes and Sets that have not confirmed the change in time, as in "node a2" and "set s2".
+	Unconfirmed []string `protobuf:"bytes,2,rep,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 }
 
 func (x *UserChangeReply) Reset() { *x = UserChangeReply{} }
@@ -794,6 +798,13 @@ func (x *UserChangeReply) Unmarshal(in []byte) error { return prutal.Unmarshal(i
 func (x *UserChangeReply) GetRefusal() *Refusal {
 	if x != nil {
 		return x.Refusal
+	}
+	return nil
+}
+
+func (x *UserChangeReply) GetUnconfirmed() []string {
+	if x != nil {
+		return x.Unconfirmed
 	}
 	return nil
 }

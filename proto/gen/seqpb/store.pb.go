@@ -457,6 +457,9 @@ type NodeReport struct {
 	// AllocSvr: its setting redis_databases, or "unset". Empty without a Redis port.
 	RedisDatabases string `protobuf:"bytes,92,opt,name=redis_databases,proto3" json:"redis_databases,omitempty"`
 
+	// The version of the user list that the node enforces, plus 1. Releases up to 0.14.0 send 0.
+	NextUsersVersion uint64 `protobuf:"varint,93,opt,name=next_users_version,proto3" json:"next_users_version,omitempty"`
+
 	// AllocSvr: who is at a limit on watches, and what they hold; empty if nobody is.
 	WatchLimits string `protobuf:"bytes,91,opt,name=watch_limits,proto3" json:"watch_limits,omitempty"`
 
@@ -638,6 +641,13 @@ func (x *NodeReport) GetRedisDatabases() string {
 		return x.RedisDatabases
 	}
 	return ""
+}
+
+func (x *NodeReport) GetNextUsersVersion() uint64 {
+	if x != nil {
+		return x.NextUsersVersion
+	}
+	return 0
 }
 
 func (x *NodeReport) GetWatchLimits() string {

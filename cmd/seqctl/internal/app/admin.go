@@ -118,6 +118,13 @@ func untilLate(do Do) Do {
 	}
 }
 
+// WarnOfUnconfirmed names the nodes and Sets that may not enforce a committed change yet.
+func (a *App) WarnOfUnconfirmed(rep *seqpb.UserChangeReply) {
+	if late := rep.GetUnconfirmed(); len(late) > 0 {
+		fmt.Fprintf(a.Err, "warning: the change is stored, but was not confirmed in time by %s: see seqctl status\n", strings.Join(late, ", "))
+	}
+}
+
 // ErrBrokenOff reports that the progress stream ended before the drain did. Repeating the call
 // resumes the stream.
 var ErrBrokenOff = errors.New("the cluster stopped reporting the drain, which continues: run the command again to follow it")

@@ -135,7 +135,6 @@ The Sets that are restored must have been started with found_closed.`,
 	c.Flags().BoolVar(&r.merge, "merge", false, "advance only the keys in the backup, while the Sets serve; this does not repair a loss")
 	c.MarkFlagsMutuallyExclusive("close", "merge")
 	c.Flags().BoolVar(&r.allowLoginsOff, "allow-logins-off", false, "restore the backup even if its empty user list replaces the cluster's")
-	app.DeclareRedisFlag(c.Flags())
 	r.counters.Declare(c.Flags())
 	app.YesFlag(c, &r.yes)
 	return c
@@ -169,7 +168,7 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	if err := r.checkOpenSets(); err != nil {
 		return err
 	}
-	if err := r.checkDatabases(ctx, c.Flags(), table); err != nil {
+	if err := r.checkDatabases(ctx, table); err != nil {
 		return err
 	}
 	spaces, err := r.check(table, survey.Journals)

@@ -4,11 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
-
-	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/operations"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
@@ -21,7 +19,7 @@ import (
 
 var restoreStep = app.AdminCall{Interrupted: "run the restore again", See: "seqctl status"}
 
-// defaultDatabases returns the value of redis_databases that equals the default of a cluster with these spaces.
+// defaultDatabases returns the mapping that equals the default of a cluster with these spaces.
 // It lists them all, because database 0 also changes if only its space of names has moved.
 func defaultDatabases(spaces []terms.Space) string {
 	dbs := rediskey.Databases{}
@@ -33,12 +31,12 @@ func defaultDatabases(spaces []terms.Space) string {
 			}
 		}
 	}
-	return strings.ReplaceAll(dbs.String(), " ", ",")
+	return dbs.String()
 }
 
 // checkDatabases refuses a restore after which a Redis database number leads to other counters than before. By
 // default, the numbers follow the order of the spaces.
-func (r *restoring) checkDatabases(ctx context.Context, fs *pflag.FlagSet, table *client.Table) error {
+func (r *restoring) checkDatabases(ctx context.Context, table *client.Table) error {
 	saved := r.settings().Spaces()
 	for n, space := range saved {
 		before, _ := rediskey.Databases{}.Select(n, saved) // A database without a default has no spaces.
@@ -46,13 +44,13 @@ func (r *restoring) checkDatabases(ctx context.Context, fs *pflag.FlagSet, table
 		if r.plan.Drops(space.Name) || keeps(before.UIDs, after.UIDs) && keeps(before.Names, after.Names) {
 			continue
 		}
-		dbs, err := app.RedisDatabases(ctx, r.App, fs, table, n)
+		dbs, err := allsets.RedisDatabases(ctx, r.App, table)
 		if err != nil {
 			return fmt.Errorf("nothing was changed: %w", err)
 		}
 		if dbs[n] == nil { // An operator who has mapped the number has chosen its spaces.
 			return fmt.Errorf("the spaces are in another order than in the backup, so the Redis clients of database %d would use other counters: "+
-				"nothing was changed: set redis_databases to %s on every node; if there are no Redis clients, pass that list as --redis-databases",
+				"nothing was changed: run seqctl redis map --yes %s",
 				n, defaultDatabases(saved))
 		}
 	}

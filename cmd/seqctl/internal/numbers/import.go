@@ -244,7 +244,7 @@ func (im *importing) add(row counters.Row) error {
 	if space := im.keys.servedElsewhere(row, key); space != "" {
 		conflict := fmt.Sprintf("Redis clients of database %d would restart %s, because they count it in space %s", im.keys.db, rowName(row), space)
 		if im.keys.byDatabase {
-			return fmt.Errorf("%s: omit --space, or change redis_databases; if there are no such clients, pass --ignore-db, or for a file omit --db", conflict)
+			return fmt.Errorf("%s: omit --space, or change the database with seqctl redis map; if there are no such clients, pass --ignore-db, or for a file omit --db", conflict)
 		}
 		warn(im.App, "%s", conflict)
 		im.keys.served = nil

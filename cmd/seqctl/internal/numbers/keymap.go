@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/counters"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -22,7 +23,7 @@ const nameSpace = "conv"
 type keyMap struct {
 	db int
 
-	// databases is the cluster's redis_databases setting. It is known only if byDatabase is set.
+	// databases is the cluster's mapping. It is known only if byDatabase is set.
 	databases  rediskey.Databases
 	byDatabase bool
 
@@ -37,7 +38,6 @@ type keyMap struct {
 
 func (m *keyMap) declare(fs *pflag.FlagSet) {
 	fs.IntVar(&m.db, "db", 0, "Redis database number; keys map to the counters that the Redis port serves after SELECT of it")
-	app.DeclareRedisFlag(fs)
 }
 
 // resolve chooses the target key spaces from the --space flag, or from the Redis database number if
@@ -55,10 +55,10 @@ func (m *keyMap) resolve(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *
 		return err
 	}
 	if byDB {
-		return m.selectDatabase(ctx, a, fs, t)
+		return m.selectDatabase(ctx, a, t)
 	}
 	if usual, err := (rediskey.Databases{}).Select(0, t.Spaces); err == nil && m.spaceGiven && m.db == 0 &&
-		m.target.Names == usual.Names && app.RedisAddrs(t) != nil {
+		m.target.Names == usual.Names && allsets.HasRedisPort(t) {
 		m.served = &usual // the Redis port treats decimal keys as uids
 	}
 	for i, s := range t.Spaces {
@@ -69,24 +69,22 @@ func (m *keyMap) resolve(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *
 	return nil
 }
 
-func (m *keyMap) selectDatabase(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *client.Table) error {
-	if !fs.Changed("redis-databases") && app.RedisAddrs(t) == nil {
-		if m.db != 0 {
-			warn(a, "no node has a Redis port; before you enable one, set redis_databases to %d=%s "+
-				"(keep its other entries)", m.db, m.target)
-		}
-		return nil
-	}
-	dbs, err := app.RedisDatabases(ctx, a, fs, t, m.db)
+func (m *keyMap) selectDatabase(ctx context.Context, a *app.App, t *client.Table) error {
+	dbs, err := allsets.RedisDatabases(ctx, a, t)
 	if err != nil {
 		return err
+	}
+	if dbs[m.db] == nil && !allsets.HasRedisPort(t) {
+		if m.db != 0 {
+			warn(a, "no node has a Redis port; before you enable one, run seqctl redis map %d=%s", m.db, m.target)
+		}
+		return nil
 	}
 	m.databases, m.byDatabase = dbs, true
 	served, err := dbs.Select(m.db, t.Spaces)
 	switch {
 	case err != nil && m.spaceGiven:
-		warn(a, "the Redis port refuses SELECT %d; to serve it, set redis_databases to %[1]d=%s "+
-			"(keep its other entries)", m.db, a.Space)
+		warn(a, "the Redis port refuses SELECT %d; to serve it, run seqctl redis map %[1]d=%s", m.db, a.Space)
 	case err != nil:
 		return fmt.Errorf("the Redis port refuses SELECT %d: %w; for SDK clients, pass --space or import with --ignore-db", m.db, err)
 	case m.spaceGiven:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs"
@@ -63,7 +64,6 @@ After a Redis failover or a password change, run it again with the new address o
 	fs.BoolVar(&s.ignoreTTL, "ignore-ttl", false, "accept keys with a TTL, although they never expire in seqsvr")
 	fs.BoolVar(&s.allowEmpty, "allow-empty", false, "start although no key matches")
 	fs.BoolVar(&s.lost, "lost", false, "move a running cutover to a server that has no record of it; its keys are then refused until here --lost")
-	app.DeclareRedisFlag(fs)
 	s.declare(c)
 	return c
 }
@@ -140,10 +140,10 @@ func (s *cutoverStart) nameSpace(a *app.App, c *cobra.Command, t *client.Table) 
 	if s.ignoreDB {
 		n = 0
 	}
-	if app.RedisAddrs(t) == nil {
+	if !allsets.HasRedisPort(t) {
 		return "", fmt.Errorf("no AllocSvr of cluster %s has a Redis port: set redis_listen", t.Cluster)
 	}
-	dbs, err := app.RedisDatabases(c.Context(), a, c.Flags(), t, n)
+	dbs, err := allsets.RedisDatabases(c.Context(), a, t)
 	if err != nil {
 		return "", err
 	}
@@ -151,8 +151,8 @@ func (s *cutoverStart) nameSpace(a *app.App, c *cobra.Command, t *client.Table) 
 	// During the migration from Redis, integer keys are always stored in the default key space.
 	matchesDecimals := strings.Trim(s.at.Pattern, "0123456789*?") == ""
 	if err != nil || db.Names == nil || matchesDecimals && (db.UIDs == nil || db.UIDs.Name != terms.DefaultSpace) {
-		return "", fmt.Errorf("the Redis ports would not serve these keys after SELECT %d: set redis_databases to %[1]d=uid+conv on every AllocSvr "+
-			"(keep its other entries), or switch the applications to database 0 and pass --ignore-db", n)
+		return "", fmt.Errorf("the Redis ports would not serve these keys after SELECT %d: run seqctl redis map %[1]d=uid+conv, "+
+			"or switch the applications to database 0 and pass --ignore-db", n)
 	}
 	if err := dbs.AmbiguousNames(t.Spaces); n == 0 && err != nil {
 		return "", fmt.Errorf("nothing was changed, because the Redis ports would refuse these keys: %w", err)

@@ -78,7 +78,7 @@ func (s *spaceAdding) catchSlips(c *cobra.Command, space terms.Space) error {
 			return nil // The cluster changes nothing, or says why it refuses.
 		}
 		after := append(slices.Clip(routes.Spaces), space)
-		if err := (rediskey.Databases{}).AmbiguousNames(after); err != nil && rediskey.ForChat(routes.Spaces) == nil && app.RedisAddrs(routes) != nil {
+		if err := (rediskey.Databases{}).AmbiguousNames(after); err != nil && rediskey.ForChat(routes.Spaces) == nil && allsets.HasRedisPort(routes) {
 			fmt.Fprintf(s.Err, "warning: unless you have mapped Redis database 0, it will refuse names, because %v\n", err)
 		}
 		for _, name := range terms.LiveNames(routes.Spaces) {

@@ -99,6 +99,7 @@ func changeUser(ctx context.Context, a *app.App, q *seqpb.UserAddRequest) error 
 	unsure := false
 	err := a.Admin(ctx, changeOfUsers, func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		reply, err := c.UserAdd(ctx, q)
+		a.WarnOfUnconfirmed(reply)
 		switch {
 		case err != nil:
 			unsure = unsure || status.CodeOf(err) == seqpb.Code_CODE_UNKNOWN_RESULT

@@ -21,9 +21,9 @@ func UserCommand(a *app.App) *cobra.Command {
 		Long: `Manage users and their roles. Adding the first user turns authentication on for all
 callers. See docs/operate/security.md for how to do that without downtime.
 
-A change reaches every connected node within a second. A script must wait that long
-before it relies on the change.`,
-		Example: `  seqctl user add ann --role admin --out ann.token && sleep 1
+A command returns once the connected nodes enforce its change. It warns of any node
+that has not confirmed that in time.`,
+		Example: `  seqctl user add ann --role admin --out ann.token
   seqctl --token-file ann.token user add im --role allocate --space chat --out im.token
   seqctl --token-file ann.token user list
   seqctl --token-file ann.token user remove im`,
@@ -144,10 +144,15 @@ unless it is "anonymous". To turn logins off, add that user with the role admin,
 		Example: `  seqctl user remove im`,
 		Args:    oneUser,
 		RunE: func(c *cobra.Command, args []string) error {
-			_, err := app.Ask(c.Context(), a, changeOfUsers, (*rpc.AdminConn).UserRemove, &seqpb.UserRemoveRequest{Name: args[0]})
-			return err
+			return removeUser(c.Context(), a, args[0])
 		},
 	}
+}
+
+func removeUser(ctx context.Context, a *app.App, name string) error {
+	rep, err := app.Ask(ctx, a, changeOfUsers, (*rpc.AdminConn).UserRemove, &seqpb.UserRemoveRequest{Name: name})
+	a.WarnOfUnconfirmed(rep)
+	return err
 }
 
 var changeOfUsers = app.AdminCall{Interrupted: "it may or may not have been done: see seqctl user list", See: "seqctl user list"}

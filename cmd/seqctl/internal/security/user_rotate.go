@@ -123,7 +123,7 @@ func (r *tokenRotation) revokeFormer(ctx context.Context) (err error) {
 
 func (r *tokenRotation) removeFormerUser(ctx context.Context) error {
 	former := r.user + access.OldTokenSuffix
-	_, err := app.Ask(ctx, r.App, changeOfUsers, (*rpc.AdminConn).UserRemove, &seqpb.UserRemoveRequest{Name: former})
+	err := removeUser(ctx, r.App, former)
 	if leaderconn.RefusalOf(err).GetCode() != seqpb.RefusalCode_REFUSAL_INVALID {
 		return err
 	}

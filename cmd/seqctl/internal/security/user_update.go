@@ -19,8 +19,8 @@ func userUpdateCommand(a *app.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "update NAME [--role ROLE] [--space SPACE] [--prefix PREFIX] [--rate N]",
 		Short: "Change a user's rights, keeping its token",
-		Long: `Change a user's rights, keeping its token. Only what is given changes, and open
-connections follow within a second.`,
+		Long: `Change a user's rights, keeping its token. Only what is given changes. The change also
+applies to open connections.`,
 		Example: `  seqctl user update im --role operate
   seqctl user update im --space chat --prefix im:
   seqctl user update im --all-spaces --rate 0`,

@@ -355,12 +355,10 @@ func startSmall(t *testing.T) *dev {
 	return d
 }
 
-// addUser adds a user, and returns its token once that is valid.
+// addUser adds a user, and returns its token.
 func (d *dev) addUser(t *testing.T, adminToken, name, role string) string {
 	t.Helper()
-	token := d.seqctl(t, adminToken, "user", "add", name, "--role", role)
-	testenv.PauseForUsers(t.Context())
-	return token
+	return d.seqctl(t, adminToken, "user", "add", name, "--role", role)
 }
 
 func (d *dev) seqctl(t *testing.T, token string, args ...string) string {

@@ -12,8 +12,6 @@ import (
 
 	cdppage "github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
-
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // production is a cluster as seqsvr init writes it: three processes with TLS, logins and backups.
@@ -49,12 +47,10 @@ func (c *production) shell(script string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// addUser adds a user once the cluster is healthy, and returns its token once that is valid.
+// addUser adds a user once the cluster is healthy, and returns its token.
 func (c *production) addUser(role string) string {
 	c.Helper()
-	token := c.shell(". ./admin/env; until seqctl status --check >/dev/null; do sleep 0.2; done; seqctl user add ann --role " + role)
-	testenv.PauseForUsers(c.Context())
-	return token
+	return c.shell(". ./admin/env; until seqctl status --check >/dev/null; do sleep 0.2; done; seqctl user add ann --role " + role)
 }
 
 func (c *production) start(i int) {

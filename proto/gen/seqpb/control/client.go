@@ -16,6 +16,8 @@ type Client interface {
 	Top(ctx context.Context, Req *seqpb.TopRequest, callOptions ...callopt.Option) (r *seqpb.TopReply, err error)
 	RecordEvent(ctx context.Context, Req *seqpb.RecordEventRequest, callOptions ...callopt.Option) (r *seqpb.RecordEventReply, err error)
 	SpaceSet(ctx context.Context, Req *seqpb.SpaceSetRequest, callOptions ...callopt.Option) (r *seqpb.SpaceSetReply, err error)
+	RedisMap(ctx context.Context, Req *seqpb.RedisMapRequest, callOptions ...callopt.Option) (r *seqpb.UserChangeReply, err error)
+	Logout(ctx context.Context, Req *seqpb.LogoutRequest, callOptions ...callopt.Option) (r *seqpb.UserChangeReply, err error)
 }
 
 // NewClient creates a client for the service defined in IDL.
@@ -67,4 +69,14 @@ func (p *kControlClient) RecordEvent(ctx context.Context, Req *seqpb.RecordEvent
 func (p *kControlClient) SpaceSet(ctx context.Context, Req *seqpb.SpaceSetRequest, callOptions ...callopt.Option) (r *seqpb.SpaceSetReply, err error) {
 	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
 	return p.Calls.SpaceSet(ctx, Req)
+}
+
+func (p *kControlClient) RedisMap(ctx context.Context, Req *seqpb.RedisMapRequest, callOptions ...callopt.Option) (r *seqpb.UserChangeReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.RedisMap(ctx, Req)
+}
+
+func (p *kControlClient) Logout(ctx context.Context, Req *seqpb.LogoutRequest, callOptions ...callopt.Option) (r *seqpb.UserChangeReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Logout(ctx, Req)
 }

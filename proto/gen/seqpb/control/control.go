@@ -43,6 +43,20 @@ var serviceMethods = map[string]kitex.MethodInfo{
 		false,
 		kitex.WithStreamingMode(kitex.StreamingUnary),
 	),
+	"RedisMap": kitex.NewMethodInfo(
+		redisMapHandler,
+		newRedisMapArgs,
+		newRedisMapResult,
+		false,
+		kitex.WithStreamingMode(kitex.StreamingUnary),
+	),
+	"Logout": kitex.NewMethodInfo(
+		logoutHandler,
+		newLogoutArgs,
+		newLogoutResult,
+		false,
+		kitex.WithStreamingMode(kitex.StreamingUnary),
+	),
 }
 
 var (
@@ -553,6 +567,228 @@ func (p *SpaceSetResult) GetResult() interface{} {
 	return p.Success
 }
 
+func redisMapHandler(ctx context.Context, handler interface{}, arg, result interface{}) error {
+	switch s := arg.(type) {
+	case *streaming.Args:
+		st := s.Stream
+		req := new(seqpb.RedisMapRequest)
+		if err := st.RecvMsg(req); err != nil {
+			return err
+		}
+		resp, err := handler.(seqpb.Control).RedisMap(ctx, req)
+		if err != nil {
+			return err
+		}
+		return st.SendMsg(resp)
+	case *RedisMapArgs:
+		success, err := handler.(seqpb.Control).RedisMap(ctx, s.Req)
+		if err != nil {
+			return err
+		}
+		realResult := result.(*RedisMapResult)
+		realResult.Success = success
+		return nil
+	default:
+		return errInvalidMessageType
+	}
+}
+func newRedisMapArgs() interface{} {
+	return &RedisMapArgs{}
+}
+
+func newRedisMapResult() interface{} {
+	return &RedisMapResult{}
+}
+
+type RedisMapArgs struct {
+	Req *seqpb.RedisMapRequest
+}
+
+func (p *RedisMapArgs) Marshal(out []byte) ([]byte, error) {
+	if !p.IsSetReq() {
+		return out, nil
+	}
+	return proto.Marshal(p.Req)
+}
+
+func (p *RedisMapArgs) Unmarshal(in []byte) error {
+	msg := new(seqpb.RedisMapRequest)
+	if err := proto.Unmarshal(in, msg); err != nil {
+		return err
+	}
+	p.Req = msg
+	return nil
+}
+
+var RedisMapArgs_Req_DEFAULT *seqpb.RedisMapRequest
+
+func (p *RedisMapArgs) GetReq() *seqpb.RedisMapRequest {
+	if !p.IsSetReq() {
+		return RedisMapArgs_Req_DEFAULT
+	}
+	return p.Req
+}
+
+func (p *RedisMapArgs) IsSetReq() bool {
+	return p.Req != nil
+}
+
+func (p *RedisMapArgs) GetFirstArgument() interface{} {
+	return p.Req
+}
+
+type RedisMapResult struct {
+	Success *seqpb.UserChangeReply
+}
+
+var RedisMapResult_Success_DEFAULT *seqpb.UserChangeReply
+
+func (p *RedisMapResult) Marshal(out []byte) ([]byte, error) {
+	if !p.IsSetSuccess() {
+		return out, nil
+	}
+	return proto.Marshal(p.Success)
+}
+
+func (p *RedisMapResult) Unmarshal(in []byte) error {
+	msg := new(seqpb.UserChangeReply)
+	if err := proto.Unmarshal(in, msg); err != nil {
+		return err
+	}
+	p.Success = msg
+	return nil
+}
+
+func (p *RedisMapResult) GetSuccess() *seqpb.UserChangeReply {
+	if !p.IsSetSuccess() {
+		return RedisMapResult_Success_DEFAULT
+	}
+	return p.Success
+}
+
+func (p *RedisMapResult) SetSuccess(x interface{}) {
+	p.Success = x.(*seqpb.UserChangeReply)
+}
+
+func (p *RedisMapResult) IsSetSuccess() bool {
+	return p.Success != nil
+}
+
+func (p *RedisMapResult) GetResult() interface{} {
+	return p.Success
+}
+
+func logoutHandler(ctx context.Context, handler interface{}, arg, result interface{}) error {
+	switch s := arg.(type) {
+	case *streaming.Args:
+		st := s.Stream
+		req := new(seqpb.LogoutRequest)
+		if err := st.RecvMsg(req); err != nil {
+			return err
+		}
+		resp, err := handler.(seqpb.Control).Logout(ctx, req)
+		if err != nil {
+			return err
+		}
+		return st.SendMsg(resp)
+	case *LogoutArgs:
+		success, err := handler.(seqpb.Control).Logout(ctx, s.Req)
+		if err != nil {
+			return err
+		}
+		realResult := result.(*LogoutResult)
+		realResult.Success = success
+		return nil
+	default:
+		return errInvalidMessageType
+	}
+}
+func newLogoutArgs() interface{} {
+	return &LogoutArgs{}
+}
+
+func newLogoutResult() interface{} {
+	return &LogoutResult{}
+}
+
+type LogoutArgs struct {
+	Req *seqpb.LogoutRequest
+}
+
+func (p *LogoutArgs) Marshal(out []byte) ([]byte, error) {
+	if !p.IsSetReq() {
+		return out, nil
+	}
+	return proto.Marshal(p.Req)
+}
+
+func (p *LogoutArgs) Unmarshal(in []byte) error {
+	msg := new(seqpb.LogoutRequest)
+	if err := proto.Unmarshal(in, msg); err != nil {
+		return err
+	}
+	p.Req = msg
+	return nil
+}
+
+var LogoutArgs_Req_DEFAULT *seqpb.LogoutRequest
+
+func (p *LogoutArgs) GetReq() *seqpb.LogoutRequest {
+	if !p.IsSetReq() {
+		return LogoutArgs_Req_DEFAULT
+	}
+	return p.Req
+}
+
+func (p *LogoutArgs) IsSetReq() bool {
+	return p.Req != nil
+}
+
+func (p *LogoutArgs) GetFirstArgument() interface{} {
+	return p.Req
+}
+
+type LogoutResult struct {
+	Success *seqpb.UserChangeReply
+}
+
+var LogoutResult_Success_DEFAULT *seqpb.UserChangeReply
+
+func (p *LogoutResult) Marshal(out []byte) ([]byte, error) {
+	if !p.IsSetSuccess() {
+		return out, nil
+	}
+	return proto.Marshal(p.Success)
+}
+
+func (p *LogoutResult) Unmarshal(in []byte) error {
+	msg := new(seqpb.UserChangeReply)
+	if err := proto.Unmarshal(in, msg); err != nil {
+		return err
+	}
+	p.Success = msg
+	return nil
+}
+
+func (p *LogoutResult) GetSuccess() *seqpb.UserChangeReply {
+	if !p.IsSetSuccess() {
+		return LogoutResult_Success_DEFAULT
+	}
+	return p.Success
+}
+
+func (p *LogoutResult) SetSuccess(x interface{}) {
+	p.Success = x.(*seqpb.UserChangeReply)
+}
+
+func (p *LogoutResult) IsSetSuccess() bool {
+	return p.Success != nil
+}
+
+func (p *LogoutResult) GetResult() interface{} {
+	return p.Success
+}
+
 type Calls struct {
 	c client.Client
 }
@@ -598,6 +834,26 @@ func (p *Calls) SpaceSet(ctx context.Context, Req *seqpb.SpaceSetRequest) (r *se
 	_args.Req = Req
 	var _result SpaceSetResult
 	if err = p.c.Call(ctx, "SpaceSet", &_args, &_result); err != nil {
+		return
+	}
+	return _result.GetSuccess(), nil
+}
+
+func (p *Calls) RedisMap(ctx context.Context, Req *seqpb.RedisMapRequest) (r *seqpb.UserChangeReply, err error) {
+	var _args RedisMapArgs
+	_args.Req = Req
+	var _result RedisMapResult
+	if err = p.c.Call(ctx, "RedisMap", &_args, &_result); err != nil {
+		return
+	}
+	return _result.GetSuccess(), nil
+}
+
+func (p *Calls) Logout(ctx context.Context, Req *seqpb.LogoutRequest) (r *seqpb.UserChangeReply, err error) {
+	var _args LogoutArgs
+	_args.Req = Req
+	var _result LogoutResult
+	if err = p.c.Call(ctx, "Logout", &_args, &_result); err != nil {
 		return
 	}
 	return _result.GetSuccess(), nil

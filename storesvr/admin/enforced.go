@@ -1,0 +1,95 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/backoff"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+const (
+	// enforceWaitMax limits the wait for the nodes to enforce a user list.
+	enforceWaitMax = 10 * time.Second
+	// A store is not waited for if it has not answered its leader for disconnectedAfter.
+	disconnectedAfter = time.Second
+)
+
+var enforcePoll = backoff.Policy{First: 2 * time.Millisecond, Longest: 200 * time.Millisecond}
+
+// awaitEnforced waits until the connected nodes of all Sets enforce a version of the user list. It returns
+// the nodes and Sets that have not confirmed that in time. The change is committed already, so the
+// wait ends early enough for the caller to learn of it.
+func (o overview) awaitEnforced(ctx context.Context, version uint64) (unconfirmed []string) {
+	wait := enforceWaitMax
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)*3/4)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	defer context.AfterFunc(o.ctx, cancel)()
+	var mu sync.Mutex
+	o.forEachSet(func(set *seqpb.SetSummary) {
+		lagging := []string{"set " + set.Name}
+		for polls := 0; len(lagging) > 0 && notify.Pause(ctx, enforcePoll.Delay(polls)); polls++ {
+			if said := o.leaderStatus(ctx, set); said != nil && ctx.Err() == nil {
+				lagging = laggingNodes(said, version)
+			}
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		unconfirmed = append(unconfirmed, lagging...)
+	})
+	slices.Sort(unconfirmed)
+	return slices.Compact(unconfirmed) // Both tiers of a combined node have its name.
+}
+
+// laggingNodes lists the nodes that may still enforce an older user list. An AllocSvr counts for as
+// long as it has a session, because it serves until its lease ends.
+func laggingNodes(set *seqpb.SetStatus, version uint64) (nodes []string) {
+	lags := func(r *seqpb.NodeReport) bool {
+		return r == nil || r.NextUsersVersion != 0 && r.NextUsersVersion <= version
+	}
+	for _, n := range set.Allocs {
+		if lags(n.Report) {
+			nodes = append(nodes, "node "+n.Id)
+		}
+	}
+	for _, n := range set.Stores {
+		if lags(n.Report) && time.Duration(n.LastContactMs)*time.Millisecond < disconnectedAfter {
+			nodes = append(nodes, "node "+n.Id)
+		}
+	}
+	return nodes
+}
+
+// forEachSet calls visit concurrently with the name and the stores of each Set, and waits for all calls.
+func (o overview) forEachSet(visit func(*seqpb.SetSummary)) {
+	var all []*seqpb.SetSummary
+	// A state machine failure is reported elsewhere.
+	_ = o.group.Read(func(st *state.State) {
+		for _, info := range st.Published.Sets {
+			all = append(all, &seqpb.SetSummary{Name: info.Name, Stores: info.Stores})
+		}
+	})
+	var visits sync.WaitGroup
+	for _, set := range all {
+		visits.Go(func() { visit(set) })
+	}
+	visits.Wait()
+}
+
+// leaderStatus returns a Set's status, or nil unless it comes from the Set's leader.
+func (o overview) leaderStatus(ctx context.Context, set *seqpb.SetSummary) *seqpb.SetStatus {
+	ctx, cancel := context.WithTimeout(ctx, 3*o.peerTimeout())
+	defer cancel()
+	rep, err := o.statusOf(ctx, set)
+	if err != nil || !isFromLeader(rep) || rep.Sets[0].Name != set.Name {
+		return nil
+	}
+	return rep.Sets[0]
+}

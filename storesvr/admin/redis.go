@@ -1,0 +1,90 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+
+	"github.com/seqsvr/seqsvr/internal/rediskey"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// RedisMap stores the given entries. Without any, it stores what the nodes' settings add.
+func (d directory) RedisMap(ctx context.Context, q *seqpb.RedisMapRequest) (rep *seqpb.UserChangeReply, err error) {
+	rep = &seqpb.UserChangeReply{}
+	var before, after string
+	defer func() {
+		d.refused(&rep.Refusal, &err)
+		if len(q.Entries) > 0 {
+			d.note(ctx, "map Redis databases", strings.Join(q.Entries, " "), "", rep.Refusal, err)
+		} else if after != before && rep.Refusal == nil && err == nil {
+			d.note(ctx, "map Redis databases", after, "taken from the nodes' redis_databases", nil, nil)
+		}
+	}()
+	if err := d.requireDirectoryLeader(); err != nil {
+		return rep, err
+	}
+	entries, err := rediskey.ParseDatabases(q.Entries)
+	if err != nil {
+		return rep, status.Invalidf("%v", err)
+	}
+	var isFirst bool
+	var obstacle error
+	if err := d.group.Read(func(st *state.State) { isFirst, obstacle = st.Users.RedisDatabases == nil, checkMayMap(&st.Meta) }); err != nil {
+		return rep, err
+	}
+	if obstacle != nil {
+		return rep, status.Invalidf("%v", obstacle)
+	}
+	// The nodes follow their own settings until the first mapping is stored, so that mapping must include them.
+	var settings map[string]rediskey.Databases
+	if isFirst || len(entries) == 0 {
+		if settings, err = overview(d).redisSettings(ctx); err != nil {
+			return rep, &status.Refused{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%v", err)}
+		}
+	}
+	return rep, d.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
+		stored, err := rediskey.ParseStored(m.Users.RedisDatabases)
+		if err := errors.Join(err, entries.Check(m.Spaces())); err != nil {
+			return nil, err
+		}
+		merged := stored.Merge(settings, m.Spaces())
+		maps.Copy(merged, entries)
+		if before, after = stored.String(), merged.String(); stored != nil && after == before {
+			return nil, nil
+		}
+		next, err := m.Users.WithRedisDatabases(after)
+		return state.RestoreUsers{Users: next}, err
+	})
+}
+
+func checkMayMap(m *state.Meta) error {
+	if m.Closed != "" {
+		return fmt.Errorf("set %s is closed, so its Redis databases may be outdated: open it first", m.Genesis.Set)
+	}
+	return requireUpgraded(m, "the Redis databases")
+}
+
+// redisSettings returns the redis_databases of the nodes of all Sets, or an error if one is unknown.
+func (o overview) redisSettings(ctx context.Context) (map[string]rediskey.Databases, error) {
+	var mu sync.Mutex
+	var nodes []*seqpb.AllocStatus
+	var silent error
+	o.forEachSet(func(set *seqpb.SetSummary) {
+		said := o.leaderStatus(ctx, set)
+		mu.Lock()
+		defer mu.Unlock()
+		if nodes = append(nodes, said.GetAllocs()...); said == nil {
+			silent = fmt.Errorf("set %s does not answer, so the redis_databases of its nodes are unknown", set.Name)
+		}
+	})
+	if silent != nil {
+		return nil, silent
+	}
+	return rediskey.SettingsOf(nodes)
+}
