@@ -68,7 +68,7 @@ type Stats struct {
 	Batches, BatchRetries uint64
 	Queued                int
 	LeaseRemaining        time.Duration
-	// Operations counts the operations in the batches.
+	// Operations counts the operations on single keys in the batches.
 	Operations uint64
 	// Heartbeat is the round-trip time of the last heartbeat to the store leader.
 	Heartbeat time.Duration
@@ -90,7 +90,7 @@ func (s *Server) Stats() Stats {
 	st.Loaded, st.Spilled = s.sectionCounters.Loaded.Load(), s.sectionCounters.Spilled.Load()
 	st.watchStreams = s.watchLimits.Streams.Load()
 	st.feedLag, st.feedRestarts = s.issueCounters.Feed.Lag(), s.issueCounters.Feed.Restarts.Load()
-	st.Allocated, st.Operations = s.sectionCounters.Exact.Load(), q.Ops
+	st.Allocated, st.Operations = s.sectionCounters.Exact.Load(), q.KeyOps
 	sv := s.serving.Load()
 	if sv == nil {
 		return st

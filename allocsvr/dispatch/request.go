@@ -26,6 +26,8 @@ type Caller struct {
 	// BeforeWait is an optional hook that is called before the request blocks. The request then
 	// waits on the context that the hook returns.
 	BeforeWait func() context.Context
+	// Observer marks a console's polling, which is left out of the busiest keys that the console shows.
+	Observer bool
 }
 
 // CallerOf returns the caller whose login is in ctx.

@@ -41,7 +41,7 @@ func (r *Request) sample(err error, anyFailed bool) {
 // first node leaves out the keys that the owner has served.
 func (r *Request) sampleInto(into *traffic.Reservoir, random uint64, err error, refused bool) {
 	login, hasUsers := r.caller.Login, r.p.cfg.Guard.HasUsers()
-	if r.op.routine || hasUsers && login.ProvenNode() {
+	if r.op.routine || r.caller.Observer || hasUsers && login.ProvenNode() {
 		return
 	}
 	user := userOf(login)

@@ -104,7 +104,9 @@ const (
 
 // Stats holds a Queue's cumulative statistics.
 type Stats struct {
-	Batches, Ops, Retries, Refused uint64
+	Batches, Retries, Refused uint64
+	// KeyOps counts the committed operations on single keys.
+	KeyOps uint64
 	// Queued is the number of items that are waiting or in flight.
 	Queued int
 	// Took is the smoothed time to commit a batch, including retries. It is 0 before the first

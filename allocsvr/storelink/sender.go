@@ -18,6 +18,8 @@ import (
 type batch struct {
 	items   []Item
 	callers int
+	// keyOps is how many operations of the latest attempt were on single keys.
+	keyOps uint64
 	// heavy is the total weight of the Heavy items.
 	heavy int
 	// alone means that no other batch is sent while this one is in flight.
@@ -148,7 +150,7 @@ func (s *sender) send(b *batch) {
 			moot = append(moot, it)
 		}
 	}
-	b.items = kept
+	b.items, b.keyOps = kept, countKeyOps(ops[:len(kept)])
 	if len(moot) > 0 {
 		s.settle(moot, nil, ErrMoot)
 		s.cfg.Settled()
@@ -167,6 +169,17 @@ func (s *sender) send(b *batch) {
 		s.mu.Unlock()
 		notify.Ring(s.wake)
 	})
+}
+
+// countKeyOps leaves out the operations on whole sections. A failover causes hundreds, whatever the traffic.
+func countKeyOps(ops []state.Op) (n uint64) {
+	for i := range ops {
+		switch ops[i].Kind {
+		case state.OpReserve, state.OpReleaseKey, state.OpAdvance, state.OpAlloc, state.OpAdvanceExact:
+			n++
+		}
+	}
+	return n
 }
 
 // collect handles the replies that have arrived. An item gets a result only from a batch that the
@@ -214,7 +227,7 @@ func (s *sender) count(b *batch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stats.Batches++
-	s.stats.Ops += uint64(len(b.items))
+	s.stats.KeyOps += b.keyOps
 	if took := time.Since(b.begun); s.stats.Took == 0 {
 		s.stats.Took = took
 	} else {

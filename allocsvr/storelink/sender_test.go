@@ -102,3 +102,10 @@ func TestFailedBatchesAreRetriedInOrderAfterOtherBatchesFinish(t *testing.T) {
 		expect("[0 2 9]")
 	})
 }
+
+func TestOperationsOfAFailoverDoNotCountAsWritesForKeys(t *testing.T) {
+	ops := []state.Op{{Kind: state.OpTakeOver}, {Kind: state.OpRelease}, {Kind: state.OpPack}, {Kind: state.OpAccept}, {Kind: state.OpReserve}, {Kind: state.OpAlloc}}
+	if got := countKeyOps(ops); got != 2 {
+		t.Errorf("got %d, want 2", got)
+	}
+}

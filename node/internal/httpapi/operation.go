@@ -39,7 +39,9 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 			a.announceRoutes(w)
 		}
 		var reply []byte
-		err := a.cfg.Pipeline.Serve(op, dispatch.CallerOf(r.Context(), dispatch.HTTP), func(req *dispatch.Request) (err error) {
+		caller := dispatch.CallerOf(r.Context(), dispatch.HTTP)
+		caller.Observer = isConsoleLookup(r, caller.Login)
+		err := a.cfg.Pipeline.Serve(op, caller, func(req *dispatch.Request) (err error) {
 			if x.query, err = parseQuery(r, pattern); err != nil {
 				return err
 			}

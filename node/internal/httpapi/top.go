@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/seqsvr/seqsvr/allocsvr/traffic"
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -38,4 +39,10 @@ func (a *API) askTop(ctx context.Context, addr string) (*seqpb.TopReply, error) 
 	}
 	defer conn.Close()
 	return conn.Top(ctx, &seqpb.TopRequest{})
+}
+
+// isConsoleLookup reports whether a request is one of the console's own reads. The header counts only with
+// a browser's login or the right to see the busiest keys, so that an application's token cannot hide its load.
+func isConsoleLookup(r *http.Request, login *access.Login) bool {
+	return r.Method == http.MethodGet && r.Header.Get("Seqsvr-Console") != "" && (login.ByTicket() || login.May(access.TopRule) == nil)
 }

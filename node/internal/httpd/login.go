@@ -47,7 +47,9 @@ func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.Respo
 		}
 		l := LoginOf(g, r)
 		if err := l.May(rule); err != nil {
-			if l.User() == "" && StatusOf(err) != http.StatusServiceUnavailable {
+			// A node that has only its cached user list refuses as unavailable, but shows its status to those users.
+			loginHelps := StatusOf(err) != http.StatusServiceUnavailable || g.HasUsers() && rule == access.Rule{Role: access.Read, Scope: access.Any}
+			if l.User() == "" && loginHelps {
 				w.Header().Set("WWW-Authenticate", "Bearer")
 			}
 			deny(w, l, err)

@@ -27,6 +27,10 @@ func TestChatDemoGoesOnAfterAnotherClientHasTakenNumbers(t *testing.T) {
 	p.sees("#say", "recovered")
 	p.sees("#phone1 .chat", "taken by another client")
 	p.sees("#phone0 header", "complete")
+	p.holds(`[...document.querySelectorAll("#phone0 .foreign .n")].map(n => n.textContent).join() === "2,3,4"`)
+	seqctl(t, "", append(strings.Fields(command)[1:], "-n", "100")...)
+	p.click("#phone0 form button")
+	p.sees("#phone0 .chat", "7 to 106 taken by another client")
 	p.holds(`[...document.querySelectorAll(".chat .b")].every(b => b.scrollWidth <= b.clientWidth)`)
 	p.look("demo-other-client")
 }
@@ -97,4 +101,27 @@ func TestChatDemoConcludesWhileTheChatGoesOn(t *testing.T) {
 		count := p.get(chromedp.Evaluate[int](`document.querySelectorAll("#phone0 .chat li").length`))
 		p.holds(fmt.Sprintf(`document.querySelectorAll("#phone0 .chat li").length > %d && document.querySelector("#say").textContent.includes(%q)`, count+1, conclusion))
 	}
+}
+
+func TestChatDemoCatchesUpAfterAnotherViewWasShown(t *testing.T) {
+	needsBrowser(t)
+	d := startDev("--chat", "--stores", "1", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	t.Cleanup(d.stop)
+	p := d.open(t, "#try")
+	p.sendFirstMessage()
+	const send = `document.querySelector("#phone0 form button").click();`
+	p.run(strings.Repeat(send, 14))
+	p.holds(`document.querySelectorAll(".chat li:not(.draft, .lost)").length === 30`)
+	p.click("#plug")
+	p.run(`location.hash = "#overview"`)
+	p.sees("#problems", "returns by itself")
+	p.run(send + send)
+	p.holds(`document.querySelectorAll(".chat li:not(.draft, .lost)").length === 36 && document.querySelector("#say").textContent.includes("No number is skipped")`)
+	p.sees("#events", "was lost")
+	p.holds(`!document.querySelector("#problems").textContent.includes("by itself")`)
+	// The time for reading the conclusion passes on the other view.
+	p.run(`{ const now = Date.now; Date.now = () => now() + 6000; }`)
+	p.run(`location.hash = "#try"`)
+	p.holds(`[...document.querySelectorAll(".chat")].every(chat => chat.scrollTop > 0 && chat.scrollHeight - chat.scrollTop - chat.clientHeight < 2)`)
+	p.sees("#say", "No number is skipped")
 }

@@ -55,6 +55,63 @@ func TestNoNodeAcceptsACookieAfterTheLogout(t *testing.T) {
 	}
 }
 
+func TestConsoleGoesLiveAgainAfterItsOwnNodeRestarts(t *testing.T) {
+	c, p := openProduction(t, "#overview")
+	c.stop(0, os.Interrupt)
+	p.sees("#verdict", "No answer")
+	p.click("#account")
+	p.sees("#still-in", "still logged in")
+	p.click("#still-in button")
+	c.start(0)
+	p.sees("#verdict", "Every key is served")
+	p.sees("#pulse", "Live")
+	p.sees("#account", "Log out ann")
+	p.holds(`!document.querySelector("dialog[open]")`)
+}
+
+func TestConsoleOffersALoginAfterARestartWithoutAQuorum(t *testing.T) {
+	c, p := openProduction(t, "#overview")
+	token := c.shell(". ./admin/env; seqctl user add bob --role read")
+	c.stop(1, os.Kill)
+	c.stop(2, os.Kill)
+	p.sees("#problems", "has no quorum")
+	p.click("#account")
+	p.sees("#login p", "could not store")
+
+	c.stop(0, os.Kill)
+	c.start(0)
+	c.shell("until seqsvr health --config n1/seqsvr.yaml 2>&1 | grep 'not ready'; do sleep 0.2; done")
+	p.do(chromedp.Reload())
+	p.sees("#login p", "no contact with its stores")
+	p.logIn(token)
+	p.sees("#problems", "has no quorum")
+}
+
+func TestConsoleTellsAnEndedLoginFromAnOutage(t *testing.T) {
+	d := startSmall(t)
+	admin := d.addUser(t, "", "root", "admin")
+	token := d.addUser(t, admin, "ann", "operate")
+	loggedIn := func() page {
+		p := d.open(t, "#overview")
+		p.sees("#login p", "This cluster needs a login.")
+		p.logIn(token)
+		p.sees("#account", "Log out ann")
+		return p
+	}
+	expectEnded := func(p page) {
+		p.sees("#login p", "You were logged out")
+		p.sees("#verdict", "You were logged out")
+		p.holds(`!document.querySelector("#problems").textContent && document.querySelector("#account").hidden`)
+	}
+	p := loggedIn()
+	loggedIn().click("#account")
+	expectEnded(p)
+	p.logIn(token)
+	p.sees("#verdict", "Every key is served")
+	d.seqctl(t, admin, "user", "remove", "ann")
+	expectEnded(p)
+}
+
 // To the first node, two frozen peers look like a partition: their connections stay open, and nothing arrives.
 func TestConsoleOfAPartitionedNodeShowsNothingAsCurrent(t *testing.T) {
 	c, p := openProduction(t, "#key/chat/room")

@@ -2,6 +2,7 @@ package browsertest
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -104,4 +105,16 @@ func TestOverviewShowsStoreWritesPerNumber(t *testing.T) {
 		]}));
 	}`)
 	p.sees("#writes", "0.00015")
+}
+
+func TestKeyScreenEscapesANameAndStaysOutOfTheBusiestKeys(t *testing.T) {
+	p := startSmall(t).open(t, "#key/conv/looked%E2%80%AEup")
+	p.sees("#record", `conv looked\u{202e}up`)
+	p.sees("#gaps", "no number yet")
+	p.keepAllocating("busy")
+	p.run(`location.hash = "#top"`)
+	p.sees(`[data-top="keys"]`, "busy")
+	if keys := p.get(chromedp.Text(chromedp.CSS(`[data-top="keys"]`))); strings.Contains(keys, "looked") {
+		t.Errorf("the busiest keys are %q", keys)
+	}
 }

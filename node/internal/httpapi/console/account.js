@@ -9,15 +9,17 @@ const button = /** @type {HTMLButtonElement} */ (document.querySelector("#accoun
 /** @type {Promise<boolean> | undefined} The open dialog, which all waiting requests share. */
 let asking;
 let declined = false, rejected = false;
+/** @type {string | undefined} What the logout before the page's reload has left undone. */
+let unfinishedLogout = history.state?.unfinishedLogout;
+history.replaceState(null, "");
 
 /**
  * @param {string} path
  * @param {object} body
- * @returns {Promise<boolean>}
+ * @returns {Promise<Response>}
  */
-async function post(path, body) {
-  const answer = await fetch(path, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
-  return answer.ok;
+function post(path, body) {
+  return fetch(path, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body), signal: AbortSignal.timeout(8000) });
 }
 
 /**
@@ -36,16 +38,17 @@ export async function logIn(why) {
  * @returns {Promise<boolean>}
  */
 async function ask(why) {
-  reason.textContent = rejected ? "That token matches no user." : why;
+  reason.textContent = rejected ? "That token matches no user." : unfinishedLogout ?? why;
   reason.classList.toggle("wrong", rejected);
   dialog.returnValue = "";
   dialog.showModal();
   await new Promise(done => dialog.addEventListener("close", done, { once: true }));
+  unfinishedLogout = undefined;
   const token = input.value.trim();
   input.value = "";
   declined = dialog.returnValue !== "login";
   try {
-    const accepted = !declined && await post("v1/login", { token });
+    const accepted = !declined && (await post("v1/login", { token })).ok;
     rejected = !declined && !accepted;
     return accepted;
   } finally {
@@ -63,7 +66,21 @@ export function paint(user) {
   if (button.textContent !== text) button.textContent = text;
 }
 
+/** @returns {Promise<boolean>} whether the node has deleted the cookie, which no script can do */
+async function logOut() {
+  try {
+    const answer = await post("v1/logout", {});
+    if (answer.ok) return true;
+    if ((await answer.json()).kind !== "logout_not_stored") return false;
+    history.replaceState({ unfinishedLogout: "This browser is logged out. The cluster could not store that, so a copy of its cookie may work for up to 12 hours." }, "");
+    return true;
+  } catch {
+    return false;
+  }
+}
+
 button.addEventListener("click", async () => {
   // Reloading discards everything that the user was allowed to see.
-  if (declined || await post("v1/logout", {}).catch(() => false)) location.reload();
+  if (declined || await logOut()) location.reload();
+  else /** @type {HTMLDialogElement} */ (document.querySelector("#still-in")).showModal();
 });

@@ -17,7 +17,7 @@ function afterwards(set, open) {
 function question(q) {
   ask.innerHTML = `<form method="dialog"><h2 id="ask-title">${esc(q.title)}</h2><p>${esc(q.text)}</p>
     ${q.open ? afterwards(q.set, q.open) : ""}${q.risk ? `<p class="risk">${esc(q.risk)}</p>` : ""}
-    ${cmd(q.cmd)}<div class="acts"><button class="btn">Cancel</button><button class="btn main" value="yes">${esc(q.go)}</button></div></form>`;
+    ${cmd(q.cmd)}${q.cmdNote ? `<p class="small">${esc(q.cmdNote)}</p>` : ""}<div class="acts"><button class="btn">Cancel</button><button class="btn main" value="yes">${esc(q.go)}</button></div></form>`;
   ask.returnValue = "";
   ask.showModal();
   return new Promise(done => ask.addEventListener("close", () => done(ask.returnValue === "yes"), { once: true }));
@@ -67,6 +67,7 @@ export async function rebalance(name) {
   if (await question({
     set, open: set.allocs.filter(takes), title: `Rebalance Set ${name}?`, text: "Every node gets its share now, including nodes excluded after repeated failures.",
     risk: set.allocs.some(n => n.state === "idle") && "If such a node fails again, its active keys skip their reserved ranges.", cmd: "seqctl rebalance", go: "Rebalance",
+    cmdNote: cluster.status.sets.length > 1 && `The command rebalances every Set. The button rebalances only ${name}.`,
   })) await carryOut("rebalance", { set: name }, r => r.moves ? `${r.moves} sections are moving.` : "Nothing to move: the sections are balanced.");
 }
 

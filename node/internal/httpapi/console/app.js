@@ -1,6 +1,6 @@
 // The frame: which view is shown, and the one question a second that feeds them all.
 import { compareNames } from "./brief.js";
-import { $, $$, api, cluster, cmd, hasChat, operand, put, shellWord, sleep } from "./lib.js";
+import { $, $$, api, cluster, cmd, development, hasChat, needsLogin, operand, put, shellWord, sleep, visible } from "./lib.js";
 import * as account from "./account.js";
 import * as admin from "./admin.js";
 import * as events from "./events.js";
@@ -16,7 +16,6 @@ const staleAfter = 4000;    // without an answer
 let view = "";
 
 // The demonstration allocates real numbers, so only seqsvr dev offers it.
-const development = document.documentElement.dataset.first === "try";
 $('nav a[href="#try"]').hidden = !development;
 
 /**
@@ -42,7 +41,7 @@ function route() {
   refreshKey();
   if (view === "top") top.refresh();
   if (view === "try") trial.refresh();
-  document.title = { overview: "seqsvr", top: "Top · seqsvr", key: `${key.shown()?.name ?? "Key"} · seqsvr`, try: "Try it · seqsvr" }[view];
+  document.title = { overview: "seqsvr", top: "Top · seqsvr", key: `${visible(key.shown()?.name ?? "Key")} · seqsvr`, try: "Try it · seqsvr" }[view];
   paint();
 }
 
@@ -70,7 +69,7 @@ function age() {
 
 function paint() {
   paintPulse();
-  account.paint(cluster.status?.session_user);
+  account.paint(needsLogin() ? undefined : cluster.status?.session_user);
   put($("#cluster"), cluster.status?.cluster ?? "");
   if (view === "overview") { overview.paint(); events.paint(); plots.paint(); }
   if (view === "top") top.paint();

@@ -1,6 +1,6 @@
 // One key: its last number, who serves it, and its gaps.
 // The page polls. A stream would hold one of the browser's six connections to the node, in every tab.
-import { $, api, clock, cluster, esc, fill, hasChat, num, put, spaces } from "./lib.js";
+import { $, api, clock, cluster, esc, fill, hasChat, num, put, spaces, visible } from "./lib.js";
 
 const freshFor = 3500;      // how long an answer counts as the key's present state
 
@@ -33,10 +33,10 @@ export function close() {
 }
 
 /**
- * Quotes a name whose white space would otherwise be invisible.
+ * Escapes a name as the busiest keys do, and quotes it if it begins or ends with white space.
  * @param {string} name
  */
-const quote = name => /^["\s]|\s$|[\r\n]/.test(name) ? JSON.stringify(name) : name;
+const quote = name => /^["\s]|\s$/.test(name) ? `"${visible(name)}"` : visible(name);
 
 /** @param {string} name */
 const likelySpace = name => /^\d+$/.test(name) ? "uid" : hasChat() ? "chat" : "conv";
@@ -60,7 +60,7 @@ function show(name, space) {
   const of = space || likelySpace(name);
   key = { space: of, guessed: !space, name, last: [] };
   $("#record").innerHTML = `
-    <div class="now"><div><p>Last number of <b>${esc(of)} ${esc(quote(name))}</b><span id="asof"></span></p><h1 class="big" id="big">…</h1></div><ol class="tape" id="tape" aria-label="Last numbers seen"></ol></div>
+    <div class="now"><div><p>Last number of <b>${esc(of)} <bdi>${esc(quote(name))}</bdi></b><span id="asof"></span></p><h1 class="big" id="big">…</h1></div><ol class="tape" id="tape" aria-label="Last numbers seen"></ol></div>
     <dl class="figures part" id="facts"></dl>
     <div class="part"><h2>Declared gaps</h2><div class="life" id="life" aria-hidden="true"></div><ul class="gaps" id="gaps"></ul></div>`;
 }

@@ -10,6 +10,7 @@ export const sum = (list, f) => list.reduce((total, x) => total + f(x), 0);
 export const clock = (t, ms) => new Date(t).toTimeString().slice(0, 8) + (ms ? "." + String(t % 1000).padStart(3, "0") : "");
 export const put = (el, text) => { if (el.textContent !== text) el.textContent = text; };
 export const fill = (el, html) => { if (el.filled !== html) { el.filled = html; el.innerHTML = html; } };
+export const development = document.documentElement.dataset.first === "try";      // whether the cluster is one of seqsvr dev
 export const calm = matchMedia("(prefers-reduced-motion: reduce)");
 
 // The cluster as it was when a node answered last: the page shows nothing else.
@@ -55,15 +56,42 @@ export const cmd = line => {
   return `<span class="cmd"><code>${full}</code><button type="button" data-copy="${full}">Copy</button></span>`;
 };
 
+/**
+ * Escapes the characters that are invisible, or that would reorder the text around them. An emoji keeps its joiners.
+ * @param {string} key
+ */
+export const visible = key => key.replace(/(\p{RGI_Emoji})|[\p{C}\p{Zl}\p{Zp}]/gv, (c, emoji) => emoji ?? `\\u{${c.codePointAt(0)?.toString(16)}}`);
+
+/** Reports whether the node answers, but only to a user who logs in. */
+export const needsLogin = () => cluster.refusal?.kind === "unauthorized";
+/** Says why the page shows nothing current while it needs a login. */
+export const loginVerdict = () => cluster.status?.session_user ? "You were logged out" : "Log in to see the cluster";
+
+/**
+ * Says why the node asks for a login.
+ * @param {number} status
+ */
+function loginReason(status) {
+  if (status !== 401) return "This node has no contact with its stores, and needs a login to show why.";
+  return cluster.status?.session_user ? "You were logged out, or your login has expired." : "This cluster needs a login.";
+}
+
 // A failure is thrown with the fields of the problem that the node answered.
 export async function api(path, body, timeout = 8000) {
-  const options = { signal: AbortSignal.timeout(timeout) };
+  const options = { signal: AbortSignal.timeout(timeout), headers: { "Seqsvr-Console": "1" } };
   if (body) Object.assign(options, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
   const answer = await fetch(path, options), value = await answer.json();
-  if (answer.status === 401 && await logIn(value.detail)) return api(path, body, timeout);
-  if (!answer.ok) throw Object.assign(new Error(value.detail), value);
-  cluster.id = answer.headers.get("Seqsvr-Cluster-Id") || cluster.id;
-  return value;
+  if (answer.ok) {
+    cluster.id = answer.headers.get("Seqsvr-Cluster-Id") || cluster.id;
+    return value;
+  }
+  const problem = Object.assign(new Error(value.detail), value);
+  if (answer.status === 401 || answer.status === 503 && answer.headers.has("WWW-Authenticate")) {
+    // The dialog can stay open for hours, and the page behind it must not suggest an outage.
+    Object.assign(cluster, { refusal: problem, stale: true });
+    if (await logIn(loginReason(answer.status))) return api(path, body, timeout);
+  }
+  throw problem;
 }
 
 // crypto.randomUUID is only there on loopback and with TLS.

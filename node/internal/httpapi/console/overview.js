@@ -1,5 +1,5 @@
 // Is it served? Problems first, then Sets with their stores and nodes.
-import { $, $$, allocs, calm, clock, cluster, cmd, esc, fill, num, put, sleep, sum } from "./lib.js";
+import { $, $$, allocs, calm, clock, cluster, cmd, development, esc, fill, loginVerdict, needsLogin, num, put, sleep, sum } from "./lib.js";
 import { bar, perCell, size } from "./bar.js";
 import { briefList, compareNames, describeRanges, few } from "./brief.js";
 import { cannotOperate, takes } from "./admin.js";
@@ -21,10 +21,7 @@ export function paint() {
   put($("#keys"), known ? num(sum(nodes, n => n.keys)) : "–");
   put($("#answer"), answer(nodes));
   paintProblems(grouped(problems(s)));
-  fill($("#moves"), s.moves.map(m => `<div class="move" style="--done:${Math.min(1, m.keys / Math.max(1, m.keys_total))}">
-    <h2>Moving ${esc(describeRanges(m.ranges))} from Set ${esc(m.from)} to ${esc(m.to)}</h2>
-    <p>${esc(m.state)}, ${num(m.keys)}${m.keys_total ? " of about " + num(m.keys_total) : ""} keys${m.eta_seconds >= 1 ? `, ${num(m.eta_seconds)} s left` : ""}${m.reason ? `: ${esc(m.reason)}` : ""}</p>
-    <button class="btn quiet" data-abort="${m.id}" ${cannotOperate() ? "disabled" : ""}>Abort</button></div>`).join(""));
+  paintMoves(s.moves);
   const many = s.sets.length > setsOpen;
   if (many !== $("#sets").classList.contains("many")) {     // of many Sets, what happened tells more than the Sets do
     $("#sets").classList.toggle("many", many);
@@ -33,6 +30,24 @@ export function paint() {
   put($("#common"), many && manyAreFragile(s.sets) ? describeFragile(s.sets) : "");
   fill($("#sets"), s.sets.map(set => outline(set, many)).join(""));
   paintSets(s.sets, $$("#sets > details"));
+}
+
+/** @type {Record<string, string>} A migration passes through these states for each chunk. */
+const moveStates = { prepare: "preparing", frozen: "handing over a chunk", sealed: "handing over a chunk", committed: "handing over a chunk" };
+
+/**
+ * Changes only the texts of a migration that is shown already, so that its button keeps a click and the focus.
+ * @param {{id: string, from: string, to: string, ranges: string[], state: string, reason?: string, keys: number, keys_total: number, eta_seconds: number}[]} moves
+ */
+function paintMoves(moves) {
+  fill($("#moves"), moves.map(m => `<div class="move"><h2></h2><p></p><button class="btn quiet" data-abort="${esc(m.id)}">Abort</button></div>`).join(""));
+  $$("#moves .move").forEach((el, i) => {
+    const m = moves[i], total = m.keys_total ? " of about " + num(m.keys_total) : "", left = m.eta_seconds >= 1 ? `, ${num(m.eta_seconds)} s left` : "";
+    el.style.setProperty("--done", Math.min(1, m.keys / Math.max(1, m.keys_total)));
+    put($("h2", el), `Moving ${describeRanges(m.ranges)} from Set ${m.from} to ${m.to}`);
+    put($("p", el), `${moveStates[m.state] ?? m.state}, ${num(m.keys)}${total} keys${left}${m.reason ? `: ${m.reason}` : ""}`);
+    $("button", el).disabled = cannotOperate();
+  });
 }
 
 /** @typedef {{name: string, facts?: {tolerated_failures?: number}}} SetFacts */
@@ -87,9 +102,8 @@ function paintRefusal() {
     put($("#verdict"), "No answer");
     return paintProblems([{ bad: true, what: "This node is not responding", why: "The page keeps retrying.", command: "seqctl status" }]);
   }
-  const denied = refusal.kind === "unauthorized";
-  put($("#verdict"), denied ? "Log in to see the cluster" : "This node does not serve yet");
-  paintProblems(denied ? [] : [notReady(refusal)]);
+  put($("#verdict"), needsLogin() ? loginVerdict() : "This node does not serve yet");
+  paintProblems(needsLogin() ? [] : [notReady(refusal)]);
 }
 
 const notReady = refusal => ({
@@ -131,6 +145,7 @@ const seconds = () => Math.round((Date.now() - cluster.at) / 1000);
 
 function verdict(s) {
   const out = s.sets.filter(set => !set.served).map(set => set.name), waiting = waits(s);
+  if (needsLogin()) return loginVerdict();
   if (cluster.stale) return `No answer for ${seconds()} s`;
   if (!out.length && waiting) return `${num(waiting)} of ${num(sum(s.sets, set => set.sections))} sections are unavailable`;
   if (!out.length) return s.sets.length ? "Every key is served" : "The cluster has no Sets";
@@ -141,8 +156,13 @@ function verdict(s) {
 // waits is how many sections nobody serves, or a node that is not heard of.
 const waits = s => sum(s.sets, set => set.unowned + sum(set.allocs.filter(n => n.state === "silent"), n => n.sections));
 
+// seqsvr dev has no process that the user could start.
+const returnsByItself = { why: "If the demonstration has pulled its plug, it returns by itself in a few seconds.", command: "seqctl status" };
+const isAboutMissingNode = p => ["alloc_lost", "alloc_unreachable", "no_allocs"].includes(p.kind);
+
 function problems(s) {
-  if (!cluster.stale) return s.advice;
+  if (needsLogin()) return [];
+  if (!cluster.stale) return s.advice.map(p => development && isAboutMissingNode(p) ? { ...p, ...returnsByItself } : p);
   const cause = cluster.refusal ? `This node answers: ${cluster.refusal.message}.` : "This node is not responding.";
   return [{ bad: true, what: `Showing data from ${clock(cluster.at)}`, why: `${cause} The page keeps retrying.`, command: "seqctl status", offersConsoles: true }, ...s.advice];
 }
@@ -187,9 +207,9 @@ function paintSet(s, el, i, busiest, follow) {
   fill($(".facts", el), (s.facts?.summary ?? []).map(f => `<div class="${f.warn ? "warn" : ""}"><dt class="small">${esc(f.label)}</dt><dd>${esc(f.text)}</dd></div>`).join(""));
   fill($(".tiers", el), tiers(s, i));
   $$("[data-store]", el).forEach((li, i) => {
-    const n = s.stores[i], lag = leader ? leader.applied - n.applied : 0;
+    const n = s.stores[i], lag = leader && n.applied ? leader.applied - n.applied : 0;      // A store that does not answer reports 0.
     li.className = n.silent || n.disk === "stalled" ? "silent" : n === leader ? "leads" : "";
-    put($("span", li), n.silent ? "unreachable" : n.disk === "stalled" ? "cannot write" : n === leader ? "leader" : !leader ? "no leader" : n.role === "joining" ? "joining" : lag > 0 ? `${num(lag)} behind` : "in sync");
+    put($("span", li), n.silent ? "unreachable" : n.disk === "stalled" ? "cannot write" : n === leader ? "leader" : !leader ? "no leader" : n.role === "joining" ? "joining" : !n.applied ? "no answer" : lag > 0 ? `${num(lag)} behind` : "in sync");
     $("i", li).style.setProperty("--behind", lag > 0 ? "3px" : "0px");
   });
   put($(".answer", el), cluster.status.sets.length > 1 ? answer(s.allocs) : "");

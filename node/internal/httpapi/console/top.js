@@ -1,6 +1,6 @@
 // @ts-check
 // The busiest keys, spaces and users, and the slow requests. Only operators get them.
-import { $, $$, api, clock, cluster, esc, fill, num, put, sleep } from "./lib.js";
+import { $, $$, api, clock, cluster, esc, fill, num, put, sleep, visible } from "./lib.js";
 
 /** @typedef {{space?: string, key?: string, user?: string, users?: string[], per_second: number, refused_per_second: number}} Row */
 /** @typedef {{ended: string, node: string, operation?: string, space?: string, keys?: number, user?: string, result?: string, total_ms: number, cause: string, causes_ms: Record<string, number>}} Slow */
@@ -18,12 +18,6 @@ let report;
 
 /** @param {number} rate */
 const perSecond = rate => rate >= 10 ? num(Math.round(rate)) : String(Number(rate.toPrecision(2)));
-
-/**
- * Escapes the characters that are invisible, or that would reorder the text around them. An emoji keeps its joiners.
- * @param {string} key
- */
-const visible = key => key.replace(/(\p{RGI_Emoji})|[\p{C}\p{Zl}\p{Zp}]/gv, (c, emoji) => emoji ?? `\\u{${c.codePointAt(0)?.toString(16)}}`);
 
 /** @param {Row} row */
 const keyLink = ({ space = "", key = "" }) => `<a href="#key/${esc(encodeURIComponent(space))}/${esc(encodeURIComponent(key))}"><bdi>${esc(visible(key))}</bdi></a>`;

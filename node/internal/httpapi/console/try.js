@@ -2,9 +2,11 @@
 // themselves stay in this page: they are the chat system's part.
 import { $, $$, api, calm, cluster, esc, fill, isExact, num, put, sleep, spaces, uuid } from "./lib.js";
 import { cannotOperate, takes } from "./admin.js";
+import { few } from "./brief.js";
 
 // The space and its key are chosen once the cluster's spaces are known. Each kind has a page of its own, which starts afresh.
 export let space = "", conversation = "";
+const isShown = () => !document.hidden && !$("#view-try").hidden;
 const exact = () => isExact(space);
 function chooseSpace() {
   if (space || !cluster.status?.sets.some(s => s.served)) return;
@@ -126,13 +128,24 @@ async function fetchOne(p, n) {
   while (!stored.has(n) && unstored) await sleep(100);      // perhaps numbered, but still on its way to the chat's store
   if (!p.asked.has(n)) return;      // The cluster is new.
   // Another client, such as seqctl, has taken the numbers since the previous message.
-  if (!stored.has(n)) stored.set(n, { n, text: "taken by another client", foreign: true });
+  if (!stored.has(n)) stored.set(n, { n, foreign: true });
   const m = stored.get(n);
   if (!p.has.has(n) && await token(p.el, num(n), true)) receive(p, m);
 }
 
+/**
+ * Returns the rows for the numbers that another client has taken since the previous message. Many share one row.
+ * @param {{n: bigint, foreign: boolean}} m stands for the last of them
+ */
+function foreignRows(m) {
+  const first = before(m) + 1n, count = Number(m.n - first) + 1, text = "taken by another client";
+  const row = (/** @type {bigint} */ n) => ({ at: n, n: num(n), text, kind: "foreign" });
+  if (count > few) return [{ ...row(m.n), text: `${num(first)} to ${num(m.n)} ${text}` }];
+  return Array.from({ length: count }, (_, i) => row(first + BigInt(i)));
+}
+
 function drawPhone(p) {
-  const rows = [...p.has.values()].map(m => ({ at: m.n, n: num(m.n), text: m.text, own: m.from === p, kind: m.foreign ? "foreign" : "" }));
+  const rows = [...p.has.values()].flatMap(m => m.foreign ? foreignRows(m) : { at: m.n, n: num(m.n), text: m.text, own: m.from === p, kind: "" });
   for (const n of missing(p)) rows.push({ at: n, n: num(n), text: "missing", kind: "lost" });
   for (const m of p.has.values()) if (m.hole && before(m) < m.n - 1n) rows.push({ at: m.n - 1n, kind: "hole", text: skipped(m, "–") + " skipped" });
   rows.sort((a, b) => Number(a.at - b.at));
@@ -143,7 +156,8 @@ function drawPhone(p) {
   const lacks = missing(p), is = $("header span", p.el);
   put(is, lacks.length ? "missing " + lacks.map(num).join(", ") : p.has.size ? "complete" : "");
   is.classList.toggle("lacks", lacks.length > 0);
-  const chat = $(".chat", p.el), top = chat.scrollTop, atEnd = chat.scrollHeight - top - chat.clientHeight < 24;
+  const chat = $(".chat", p.el), top = chat.scrollTop, atEnd = p.drawnHidden || chat.scrollHeight - top - chat.clientHeight < 24;
+  p.drawnHidden = !chat.clientHeight;      // A hidden list cannot be scrolled, so refresh does that later.
   chat.innerHTML = rows.map(r => {
     const id = r.at + (r.kind || ""), fresh = !p.shown.has(id);
     p.shown.add(id);
@@ -154,7 +168,7 @@ function drawPhone(p) {
 
 // drawService shows the node that numbers the conversation, and another one.
 export function drawService() {
-  if (!headlineHolds()) say(invitation);
+  if (isShown() && !headlineHolds()) say(invitation);
   const set = cluster.status?.sets.find(s => s.allocs.some(n => n.id === owner));
   if (!set) return;
   const there = id => set.allocs.some(n => n.id === id && takes(n));
@@ -176,6 +190,7 @@ let asking = false;
 export async function refresh() {
   chooseSpace();
   noticeNewCluster();
+  if (isShown()) for (const p of phones.filter(p => p.drawnHidden)) drawPhone(p);
   if (asking || !space) return;
   asking = true;
   try {
@@ -240,8 +255,8 @@ const faults = {
     const [m, gone] = await Promise.all([send(phones[0], line(phones[0]), false, moved), moved]);
     await refresh();
     const next = owner, how = next === id ? "is back, and " : exact() ? "" : `took over after ${took(gone)} and `;
-    const readBy = Date.now() + readingTime;
-    say(`${next} ${how}continues at ${num(m.n)}. ${latestGap ? declared(latestGap) : "No number is skipped."}`, () => Date.now() < readBy || owner === next && last === m.n);
+    let readBy;      // The time for reading begins when the conclusion is first shown.
+    say(`${next} ${how}continues at ${num(m.n)}. ${latestGap ? declared(latestGap) : "No number is skipped."}`, () => Date.now() < (readBy ??= Date.now() + readingTime) || owner === next && last === m.n);
   },
 };
 const readingTime = 5000;       // how long a conclusion stays, even if the chat goes on
