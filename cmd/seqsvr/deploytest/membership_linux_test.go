@@ -126,21 +126,30 @@ func TestStatusReportsFailingBackupsAndDeletedDataOnEveryStore(t *testing.T) {
 	})
 }
 
+// hang mounts a FUSE file system whose server never reads a request.
+func (n *network) hang(dir string) (repair func()) {
+	device, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
+	n.must(err)
+	n.Cleanup(func() { device.Close() })
+	n.must(syscall.Mount("hung", dir, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", device.Fd())))
+	return func() { n.must(errors.Join(syscall.Unmount(dir, syscall.MNT_DETACH), device.Close())) }
+}
+
 func TestHungBackupShareStopsOnlyTheBackups(t *testing.T) {
 	isolated(t, func(n *network) {
-		// The mounts of this namespace reach those of the machines.
-		share := n.dir + "/share"
-		n.run("mount --make-shared /run; mkdir share")
-		n.startPlain("--backup-dir " + share)
+		n.run("mount --make-shared /run; mkdir share1 share2 share3") // Later mounts then reach the machines.
+		for i := 1; i <= 3; i++ {
+			n.nodes = append(n.nodes, n.start(plain(i, fmt.Sprint("n", i), fmt.Sprintf("%s --backup-dir %s/share%d", plainPeers, n.dir, i))))
+		}
+		awaitReady(n.nodes...)
 		k := counters{s: n.shell}
-		n.eventually("test $(ls share | wc -l) -ge 3")
+		n.eventually("for i in 1 2 3; do ls share$i/*.seqbackup; done")
 
-		// A FUSE file system whose server never reads a request hangs until its device is closed.
-		device, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
-		n.must(err)
-		defer device.Close()
-		n.must(syscall.Mount("hung", share, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", device.Fd())))
-		n.eventually("! " + plainCtl + "status --check > out; grep 'share has not answered' out")
+		var repairs []func()
+		for i := 1; i <= 3; i++ {
+			repairs = append(repairs, n.hang(fmt.Sprint(n.dir, "/share", i)))
+		}
+		n.eventually("! " + plainCtl + "status --check > out; grep 'share. has not answered' out")
 		for _, p := range n.nodes { // One of them leads.
 			stop(p)
 			startAll(p)
@@ -153,7 +162,9 @@ func TestHungBackupShareStopsOnlyTheBackups(t *testing.T) {
 			p.start()
 		}
 		n.eventually(plainCtl + "--timeout 5s status | grep 'waits for its bucket or backup_dir'")
-		n.must(errors.Join(syscall.Unmount(share, syscall.MNT_DETACH), device.Close()))
+		for _, repair := range repairs {
+			repair()
+		}
 		awaitReady(n.nodes...)
 		k.next(n.dial(allNodes), "the share's return")
 		n.eventually(plainCtl + "status --check")
