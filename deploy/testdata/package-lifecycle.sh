@@ -37,8 +37,8 @@ config=/etc/seqsvr/seqsvr.yaml
 as_nobody() { setpriv --reuid nobody --regid nogroup --clear-groups "$@"; }
 launch() {
   local command user
-  read -ra command < <(sed -n 's/^ExecStart=//p' $unit)
-  user=$(sed -n 's/^User=//p' $unit)
+  read -ra command < <(sed -n 's/^ExecStart=//p' "$unit")
+  user=$(sed -n 's/^User=//p' "$unit")
   setpriv --reuid "$user" --regid "$user" --clear-groups --no-new-privs "${command[@]}" &
 }
 start() {
@@ -60,7 +60,7 @@ check_boot_order() {
 
 first_installation() {
   install_package "$package"
-  systemd-analyze verify $unit 2>&1 | diff /dev/null -
+  systemd-analyze verify "$unit" 2>&1 | diff /dev/null -
   check_boot_order
   test -s /usr/share/bash-completion/completions/seqctl
   echo 'log_level: warn' >>$config
@@ -93,11 +93,11 @@ separate_tiers() {
   for tier in st1 a1; do install -g seqsvr -m 640 "$scratch/tiers/$tier"/* /etc/seqsvr/; done
   # shellcheck source=/dev/null
   . "$scratch/tiers/admin/env"
-  rm -r /var/lib/seqsvr/* /dev/shm/*
+  rm -r /var/lib/seqsvr/*
   storesvr create --config /etc/seqsvr/storesvr.yaml
   for tier in storesvr allocsvr; do
     unit=/usr/lib/systemd/system/$tier.service
-    systemd-analyze verify $unit 2>&1 | diff /dev/null -
+    systemd-analyze verify "$unit" 2>&1 | diff /dev/null -
     grep -F "qr(^$tier\\.service$)" /etc/needrestart/conf.d/$tier.conf
     launch
   done
