@@ -31,7 +31,7 @@ func (dbs Databases) AmbiguousNames(spaces []terms.Space) error {
 	}
 	db, _ := dbs.Select(0, spaces) // PassesOverChat has checked this.
 	return fmt.Errorf("database 0 could mean space %s or %s: seqctl redis map 0=%s continues the names that were "+
-		"counted without a mapping, and seqctl redis map %s counts in %[2]s",
+		"counted without a mapping, and seqctl redis map %s counts in %[2]s; the setting redis_databases takes the same entries",
 		db.Names.Name, chatSpace, db, ForChat(spaces))
 }
 

@@ -1,6 +1,7 @@
 package deploytest_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -42,6 +43,17 @@ func TestAdviceOfImportAndCutover(t *testing.T) {
 			n.run(port+"INCR order:north", "701")
 			n.eventually("redis-cli -h 10.0.0.2 -p 7379 GET order:north | grep -x 701")
 		},
+		"RecoveryKeepsTheMapping": func(n *network) {
+			const spaces = withChat + ",orders:name:exact"
+			node := n.serve(spaces)
+			n.eventually(ctlAt(1) + "redis map 2=orders --yes")
+			n.run(port+"-n 2 INCRBY order:north 500", "500")
+			n.run("mkdir saved;" + ctlAt(1) + "backup saved/b")
+			n.wipe(node)
+			awaitReady(n.start(strings.Replace(plain(1, "n1", spaces+" --backup saved/b --yes"), "seqsvr run", "seqsvr recover", 1)))
+			n.run("test $(" + port + "-n 2 INCR order:north) -gt 500")
+			n.run(ctlAt(1)+"redis list -o json", `{"database":2,"spaces":"orders","mapped":true}`)
+		},
 		"DatabasesShareASpace": func(n *network) {
 			n.startOldRedis()
 			n.run("redis-cli -h 10.0.0.5 -n 1 SET order:north 30")
@@ -78,8 +90,9 @@ func TestAdviceOfImportAndCutover(t *testing.T) {
 		},
 		"DatabaseIsNotServed": func(n *network) {
 			n.startOldRedis()
-			node := n.serve(withChat)
-			remap(n, node, n.run(ctlAt(1)+"--space chat import --redis 10.0.0.5:6379 --db 3 --hashes"))
+			n.serve(withChat)
+			warning := n.run(ctlAt(1) + "--space chat import --redis 10.0.0.5:6379 --db 3 --hashes")
+			n.run(ctlAt(1) + n.find(warning, `seqctl (redis map \S+)`))
 			n.run(port+"-n 3 INCR im:seq:lobby", "801")
 		},
 	})

@@ -95,7 +95,7 @@ func (n *network) startOldRedis() {
 
 // mapDatabase runs the page's first example of a mapping.
 func (n *network) mapDatabase(p *page) {
-	n.run(n.find(p.text, "`(seqctl redis map [^`]+)`"))
+	n.run(n.find(p.text, "`(seqctl redis map [^`]+)`") + " --yes")
 }
 
 func (n *network) expectName(space, name string, want int) {
