@@ -132,6 +132,9 @@ func (c *Cluster) replicaOf(id string, node *storesvr.Node) *replica {
 		if len(r.meta.Recovery.Ancestors) == 0 {
 			r.meta.Recovery.Ancestors = nil
 		}
+		if len(r.meta.Users.Logouts) == 0 {
+			r.meta.Users.Logouts = nil
+		}
 		each, ok := st.Keys.(interface {
 			Each(func(terms.Key, state.Record) bool)
 		})
