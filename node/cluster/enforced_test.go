@@ -21,6 +21,9 @@ func TestAChangeOfUsersReturnsOnceEveryNodeEnforcesIt(t *testing.T) {
 	u := usersOf(t, c.Endpoints().RPC)
 	expectUsers := func(want int) {
 		t.Helper()
+		if u.unconfirmed != nil {
+			t.Fatalf("%q have not confirmed the change", u.unconfirmed)
+		}
 		for _, m := range c.stores {
 			if got := len(m.node.Guard().Users().List); got != want {
 				t.Fatalf("store %s has %d users, want %d", m.id, got, want)
@@ -40,6 +43,10 @@ func TestAChangeOfUsersReturnsOnceEveryNodeEnforcesIt(t *testing.T) {
 		u.remove("im")
 		expectUsers(1)
 	}
+	// The caller loses its own rights by this change.
+	u.add(&seqpb.User{Name: "heir", Role: "admin"})
+	u.remove("boss")
+	expectUsers(1)
 }
 
 func TestAChangeOfUsersSucceedsInTimeWhileASetIsDown(t *testing.T) {

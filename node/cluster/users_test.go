@@ -27,6 +27,8 @@ type users struct {
 	t     *testing.T
 	conn  *rpc.AdminConn
 	token string
+	// unconfirmed collects the nodes and Sets that have not confirmed a change.
+	unconfirmed []string
 }
 
 func usersOf(t *testing.T, addr string) *users {
@@ -49,6 +51,7 @@ func (u *users) add(user *seqpb.User) string {
 	if err != nil || rep.Refusal != nil {
 		u.t.Fatalf("add %s: %v, %v", user.Name, rep.GetRefusal(), err)
 	}
+	u.unconfirmed = append(u.unconfirmed, rep.Unconfirmed...)
 	return token
 }
 
@@ -58,6 +61,7 @@ func (u *users) remove(name string) {
 	if err != nil || rep.Refusal != nil {
 		u.t.Fatalf("remove %s: %v, %v", name, rep.GetRefusal(), err)
 	}
+	u.unconfirmed = append(u.unconfirmed, rep.Unconfirmed...)
 }
 
 // waitTimeout bounds waits that normally take under a second, with room for a stalled machine.

@@ -31,11 +31,10 @@ func (o overview) awaitEnforced(ctx context.Context, version uint64) (unconfirme
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	defer context.AfterFunc(o.ctx, cancel)()
 	var mu sync.Mutex
 	o.forEachSet(func(set *seqpb.SetSummary) {
 		lagging := []string{"set " + set.Name}
-		for polls := 0; len(lagging) > 0 && notify.Pause(ctx, enforcePoll.Delay(polls)); polls++ {
+		for polls := 0; len(lagging) > 0 && o.ctx.Err() == nil && notify.Pause(ctx, enforcePoll.Delay(polls)); polls++ {
 			if said := o.leaderStatus(ctx, set); said != nil && ctx.Err() == nil {
 				lagging = laggingNodes(said, version)
 			}
@@ -85,9 +84,11 @@ func (o overview) forEachSet(visit func(*seqpb.SetSummary)) {
 
 // leaderStatus returns a Set's status, or nil unless it comes from the Set's leader.
 func (o overview) leaderStatus(ctx context.Context, set *seqpb.SetSummary) *seqpb.SetStatus {
-	ctx, cancel := context.WithTimeout(ctx, 3*o.peerTimeout())
+	// Ask as this node. The caller's change may have ended the caller's own right to the status.
+	own, cancel := context.WithTimeout(o.ctx, 3*o.peerTimeout())
 	defer cancel()
-	rep, err := o.statusOf(ctx, set)
+	defer context.AfterFunc(ctx, cancel)()
+	rep, err := o.statusOf(own, set)
 	if err != nil || !isFromLeader(rep) || rep.Sets[0].Name != set.Name {
 		return nil
 	}
