@@ -47,6 +47,10 @@ func (r sqlRoom) refusedRows() {
 	r.yields("(SELECT msglog_void('a', 2))", "(voided)")
 	r.yields("msglog_append('a', 2, 'bad', '')", "(taken,)")
 	r.yields("msglog_append('a', 3, 'old', 'text')", "(duplicate,1)")
+	// The row of an earlier call is not the skipped one, although it has the same number and ID.
+	r.exec("UPDATE messages SET created_ms = created_ms - 1")
+	r.yields("msglog_append('a', 1, 'old', 'text')", "(duplicate,1)")
+	r.yields("msglog_append('a', 1, 'old', 'other')", "(conflict,1)")
 	r.yields("msglog_append_many('{routed,c}', '{1,1}', 'm', '')", "(routed,stored,1) (c,stored,1)")
 
 	r.exec("UPDATE messages SET body = NULL WHERE message_id = 'old'")

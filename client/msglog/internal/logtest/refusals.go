@@ -52,6 +52,12 @@ func (s strict) skippedRow() {
 	// A reader's void under the same number is not the message.
 	Exec(s, s.db, "INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES ('b', 1, 1, 0)")
 	_ = s.appends("rejected", entry("b", "bad"))
+	// Neither is the row of an earlier call, although a retry has the same number and ID.
+	Exec(s, s.db, "INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES ('e', 1, 1, 0)", "UPDATE messages SET message_id = 'bad' WHERE conversation = 'e'")
+	receipt, err := s.log().AppendWith(s.Context(), "e", "bad", nil, func(*sql.Tx, int64) error { return errors.New("the callback has run for a duplicate") })
+	if err != nil || receipt != (msglog.Receipt{Seq: 1, Duplicate: true}) {
+		s.Errorf("a skipped retry: got %+v, %v", receipt, err)
+	}
 	s.trigger("NEW.conversation = 'c'", skip)
 	if err := s.appends("open", entry("c", "a")); !strings.Contains(fmt.Sprint(err), "refuses a void") {
 		s.Errorf("if voids are skipped too: got %v", err)

@@ -246,12 +246,14 @@ BEGIN
     FROM (SELECT * FROM unnest(rooms, numbers, ids, contents) given(room, number, id, content) ORDER BY room COLLATE "C", number) sorted;
     GET DIAGNOSTICS counted = ROW_COUNT;
   END IF;
-  -- A trigger may have routed the uncounted rows to a partition, or skipped them.
+  -- A trigger may have routed the uncounted rows to a partition, or skipped them. A retry has the number and the ID
+  -- of its earlier attempt, so only the time tells their rows apart.
   IF counted < cardinality(rooms) THEN
     IF EXISTS (
       SELECT FROM unnest(rooms, numbers, ids) given(room, number, id) WHERE NOT EXISTS (
-        SELECT FROM (SELECT conversation, seq, message_id FROM messages) m
-        WHERE conversation = room AND seq = number AND message_id IS NOT DISTINCT FROM CASE cardinality(ids) WHEN 1 THEN ids[1] ELSE id END))
+        SELECT FROM (SELECT conversation, seq, created_ms, message_id FROM messages) m
+        WHERE conversation = room AND seq = number AND created_ms = now_ms
+          AND message_id IS NOT DISTINCT FROM CASE cardinality(ids) WHEN 1 THEN ids[1] ELSE id END))
     THEN
       RAISE integrity_constraint_violation USING MESSAGE = 'msglog: a trigger has skipped the row';
     END IF;
