@@ -189,9 +189,9 @@ func (l *leader) Outlived(ids string) error {
 		return nil
 	}
 	return fmt.Errorf("the arena %s has %d keys from an earlier bootstrap of this set; its stores now have bootstrap "+
-		"ID %s: if the old cluster still exists, correct the stores setting; if it lost its data, follow %s; "+
-		"only if its numbers are no longer in use, remove that file and start again",
-		l.arena.Name(), keys, ids, status.QuorumRunbook)
+		"ID %s: if the old cluster still exists, correct the stores setting; if it lost its data, keep that file, follow %s, "+
+		"and start this node again; only to give up its counters for a new cluster, remove that file",
+		l.arena.Name(), keys, ids, status.RecoveryRunbook)
 }
 
 // setAside preserves a stale arena for diagnosis before an empty arena replaces it.

@@ -21,7 +21,7 @@ func WithClusterID(id string) Option { return func(o *options) { o.clusterID = i
 // another cluster. That cluster would issue the client's numbers again.
 var ErrWrongCluster = errors.New("wrong cluster")
 
-const wrongClusterRemedy = "correct the addresses; if the cluster was rebuilt, restart this program with the new cluster ID"
+const wrongClusterRemedy = "correct the addresses; if the cluster was replaced, restart this program with the new cluster ID"
 
 // Err returns an error that wraps ErrWrongCluster while the client's addresses lead to another cluster. After
 // WithOfflineStart, it also returns why the client has not connected yet. Otherwise it returns nil. It does not block.

@@ -91,7 +91,7 @@ func (r *routes) suspectSeeds(now time.Time) {
 }
 
 // cacheIsStale reports whether the seeds lead to another cluster than the cached routes do. The client has issued no
-// number yet, so it can still start in that cluster. Otherwise a restart would not help after a rebuild.
+// number yet, so it can still start in that cluster. Otherwise a restart would not help after the cluster was replaced.
 //
 // The cache is meant to let a client start while no seed answers, so the client waits only briefly for the first
 // answer. If that answer names another cluster, the client waits for the whole vote, which takes many round trips.

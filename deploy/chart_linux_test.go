@@ -39,6 +39,7 @@ func TestChartRefusesBadValues(t *testing.T) {
 		"insecure=true,extraEnv[0].name=SEQ_STOP_TIMEOUT,extraEnv[0].value=1h": "can take 3605 s",
 		"insecure=true,spaces={chat:exact}":                                    "spaces",
 		"insecure=true,spaces={c:name},config.spaces={c:name}":                 "keep one",
+		"insecure=true,config.found_closed=true":                               "no longer exists",
 		"insecure=true,replica=5":                                              "replica",
 		"insecure=true,config.data=/tmp":                                       "config.data",
 		"tls.secretName=s,serviceMonitor.enabled=true":                         "tokenSecretName",
@@ -50,13 +51,25 @@ func TestChartRefusesBadValues(t *testing.T) {
 }
 
 // Pipelines and tools such as Argo CD install a missing release by themselves, and run its hooks.
-func TestChartTemplateNeverCreatesACluster(t *testing.T) {
+func TestChartTemplateNeverCreatesOrRecoversACluster(t *testing.T) {
 	testenv.Slow(t)
 	needChart(t)
-	for values, startsClosed := range map[string]bool{"replicas=3": false, "replicas=1,initialReplicas=1": true} {
+	for _, values := range []string{"replicas=3", "replicas=1,initialReplicas=1"} {
 		out := output(t, helmTemplate("insecure=true,"+values))
-		if strings.Contains(out, "create") || strings.Contains(out, "reopen") || strings.Contains(out, "found_closed: true") != startsClosed {
+		// A pod that lists peers starts closed without data.
+		if strings.Contains(out, "create") || strings.Contains(out, "reopen") || !strings.Contains(out, `peers: ["seq-0=`) {
 			t.Errorf("%s:\n%s", values, out)
+		}
+		recoveries := 0
+		for object := range strings.SplitSeq(out, "\n---\n") {
+			if strings.Contains(object, "args: [recover") {
+				if recoveries++; !strings.Contains(object, "\nkind: ConfigMap\n") {
+					t.Errorf("%s: this object runs a recovery:\n%s", values, object)
+				}
+			}
+		}
+		if recoveries != 1 {
+			t.Errorf("%s: %d objects have the pod of a recovery", values, recoveries)
 		}
 	}
 }

@@ -54,12 +54,10 @@ func CreateStoreSvr(ctx context.Context, c *config.StoreSvr) (whyNeedless string
 		return "this node bootstraps nothing, and joins an existing Set", nil
 	case len(c.Directory) > 0:
 		return "a further Set learns from the first one whether it is new", nil
-	case c.FoundClosed:
-		return "with found_closed, the Set starts closed and waits for a restore", nil
 	}
 	if dir, other := dataOfAnotherNode(c); dir != "" {
 		return "", fmt.Errorf("%s has no data of its own, but %s has the data of node %s of cluster %s: to keep its counters, use that data, node and cluster "+
-			"in the configuration; or run seqctl backup FILE --data %s, start with found_closed, and run seqctl restore FILE; "+
+			"in the configuration; or set only that cluster, run seqctl backup FILE --data %s, and recover with --backup FILE; "+
 			"to start again at 1, rename that directory, and set a new backup_dir and backup_url; "+
 			"to run a second cluster on this machine, give it another parent directory for its data, and its own backup_dir",
 			c.Data, dir, other.Node, other.Cluster, shell.Quote(dir))
@@ -75,12 +73,13 @@ var errNotLoaded = errors.New("the settings name no data directory: get them fro
 
 // checkStart returns the value of storesvr.Config.MayHaveLostData. It refuses a single node that has neither
 // data nor a valid permit, before that creates any file: its volume may only be missing. A node with peers
-// starts, because they may have the Set's data.
-func checkStart(c *config.StoreSvr, binary string, log *zap.Logger) (mayHaveLostData bool, err error) {
+// starts, because they may have the Set's data. So does a pod of the Helm chart that lists only itself, because
+// only a running pod can be opened.
+func checkStart(c *config.StoreSvr, hasPeers bool, binary string, log *zap.Logger) (mayHaveLostData bool, err error) {
 	if c.Data == "" {
 		return false, errNotLoaded
 	}
-	if !c.Bootstrap || c.FoundClosed || len(c.Directory) > 0 {
+	if !c.Bootstrap || len(c.Directory) > 0 {
 		return true, nil
 	}
 	permitted, err := checkPermit(c)
@@ -96,14 +95,14 @@ func checkStart(c *config.StoreSvr, binary string, log *zap.Logger) (mayHaveLost
 	case err != nil: // The next start may find out, whereas a Set that has started closed needs an operator.
 		return true, fmt.Errorf("a new cluster cannot start: %w", err)
 	}
-	if len(c.PeerList) > 1 {
+	if hasPeers {
 		log.Warn("this node has no data, and "+binary+" create was not run within a day: it copies the data of its peers or, if they have none either, "+
 			"the Set starts closed; "+status.NewClusterRemedy, zap.String("data", c.Data))
 		return true, nil
 	}
-	rejoin, restore := "set join to them", "run seqsvr recover --backup"
+	rejoin := "set join to them"
 	if binary == "storesvr" {
-		rejoin, restore = "turn bootstrap off", "start with found_closed and run seqctl restore"
+		rejoin = "turn bootstrap off"
 	}
 	create := "only for a new cluster, first run " + binary + " create with the same settings"
 	if errors.Is(err, storesvr.ErrHasExisted) {
@@ -112,7 +111,7 @@ func checkStart(c *config.StoreSvr, binary string, log *zap.Logger) (mayHaveLost
 		create += ", because the last permit has expired"
 	}
 	return true, fmt.Errorf("%w in %s: if it has run before, mount its volume or correct the data setting; if other nodes have the data, %s; "+
-		"if the data is lost, %s; %s", ErrNoData, c.Data, rejoin, restore, create)
+		"if the data is lost, run %s recover --backup as in %s; %s", ErrNoData, c.Data, rejoin, binary, status.RecoveryRunbook, create)
 }
 
 // backupSearchTimeout limits how long a start with a permit waits for the bucket.

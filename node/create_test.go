@@ -160,7 +160,7 @@ func TestCreateRefusesARunningNodeThatHasNoDataYet(t *testing.T) {
 func TestCreatePermitsNothingWhereNoClusterBegins(t *testing.T) {
 	backups := t.TempDir()
 	testenv.Must(t, os.WriteFile(filepath.Join(backups, "s1-n1-1.seqbackup"), nil, 0o600))
-	for _, flags := range []string{"--found-closed", "--node=n1 --join=127.0.0.1:1", "--set=s2 --directory=127.0.0.1:1"} {
+	for _, flags := range []string{"--node=n1 --join=127.0.0.1:1", "--set=s2 --directory=127.0.0.1:1"} {
 		c := settings(t, t.TempDir(), append(strings.Fields(flags), "--backup-dir", backups)...)
 		err := node.Create(t.Context(), c)
 		if permitted, _ := disk.MayBootstrap(c.Store.Data); err != nil || permitted {
@@ -231,4 +231,13 @@ func TestBackupsAreOffOnlyIfTheSettingIsEmpty(t *testing.T) {
 	if got := settings(t, data, "--backup-dir=").Store.BackupDir; got != "" {
 		t.Errorf("an empty setting gives %q", got)
 	}
+}
+
+// Only a running pod of the Helm chart can be opened.
+func TestSingleNodeThatListsItselfStartsClosedWithoutData(t *testing.T) {
+	raft, store := testenv.FreeAddr(t), testenv.FreeAddr(t)
+	n, err := node.Start(settings(t, t.TempDir(), "--node=n1", "--peers=n1="+raft+"/"+store, "--raft-listen="+raft, "--store-listen="+store), nil)
+	testenv.Must(t, err)
+	testenv.Eventually(t, time.Minute, "the Set to close", func() bool { return strings.Contains(fmt.Sprint(n.Ready()), "waits for a restore") })
+	testenv.Must(t, n.Stop(t.Context()))
 }

@@ -36,6 +36,10 @@ var ErrRefused = errors.New("this node is refused")
 // errSuperseded is the refusal of a node whose Set was recovered without it.
 var errSuperseded = refusedf("its Set was recovered without it, so its data is out of date")
 
+func supersededError(cfg *StoreConfig) error {
+	return fmt.Errorf("%w: move %s aside and start it again, and it joins as a new member", errSuperseded, cfg.Dir)
+}
+
 func refusedf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }
@@ -135,9 +139,9 @@ func (a *admission) callStore(ctx context.Context, addr string) *seqpb.FoundingR
 func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply *seqpb.FoundingReply) (err error) {
 	cfg := a.cfg
 	switch {
+	case own.Superseded, status.Supersedes(reply.GetFounding(), own.BootstrapID):
+		err = supersededError(cfg)
 	case reply.GetFounding() == "":
-	case status.Supersedes(reply.Founding, own.BootstrapID):
-		err = fmt.Errorf("%w: move %s aside and start it again, and it joins as a new member", errSuperseded, cfg.Dir)
 	case own.BootstrapID != "" && own.BootstrapID != reply.Founding:
 		// The reply is from an unrelated cluster. Ignore it; the AllocSvr reports the mismatch.
 	case reply.Set != cfg.Set:

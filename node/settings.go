@@ -22,7 +22,7 @@ func storeConfigOf(c *config.StoreSvr, own *certs.Own, log *zap.Logger, rpc, htt
 		LeaseTTL: c.LeaseTTL, RaftTimeout: c.RaftTimeout,
 		SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, Logger: log,
 		StateFile: disk.Options{HardKeys: memory.DirtyKeys(c.StoreMemoryMB)}, RequestIDs: memory.RequestIDs(c.StoreMemoryMB),
-		Certs: own, FoundClosed: c.FoundClosed, InitialAdmin: c.InitialAdmin,
+		Certs: own, InitialAdmin: c.InitialAdmin,
 		BackupDir: c.BackupDir, BackupURL: c.BackupURL, BackupEvery: c.BackupEvery, BackupKeep: c.BackupKeep,
 		Dir: c.Data, RaftListen: c.RaftListen, RPC: rpc, HTTP: http,
 		MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts, LogDelay: c.TestLogDelay,

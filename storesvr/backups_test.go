@@ -101,7 +101,7 @@ func (r *backupRecorder) Send(c *seqpb.BackupChunk) error {
 }
 
 func TestOutOfServiceSetAllowsExportButRejectsBackup(t *testing.T) {
-	simulate(t, 1, func(c *Config) { c.FoundClosed = true }, func(t *testing.T, g *group) {
+	simulate(t, 1, func(c *Config) { c.MayHaveLostData = true }, func(t *testing.T, g *group) {
 		for _, transient := range []bool{false, true} {
 			var stream backupRecorder
 			if err := g.leader().admin.Backup(&seqpb.BackupRequest{Transient: transient, MaxVersion: state.MaxVersion}, &stream); err != nil || len(stream.chunks) == 0 {

@@ -36,13 +36,7 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 		g.Closed = status.FoundClosed
 	}
 	if len(cfg.Directory) == 0 {
-		if g.ClusterID == "" {
-			g.ClusterID = uuid.New().String()
-		}
-		todo = createSpaces(g)
-		if cfg.InitialAdmin != "" {
-			todo = append(todo, state.PutUser{User: access.User{Name: cfg.InitialAdmin, Role: access.Admin}, Key: access.NewToken()})
-		}
+		todo = NewClusterCommands(g, cfg.InitialAdmin)
 	} else {
 		rep, p, err := n.moves.AwaitDirectory(ctx, log)
 		if err != nil {
@@ -78,8 +72,12 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 	return todo, nil
 }
 
-// createSpaces returns the first commands of a new cluster, which create the spaces in g.
-func createSpaces(g state.Genesis) []state.Command {
+// NewClusterCommands returns the first commands of a new cluster, which create the spaces in g, and an
+// administrator unless that name is empty.
+func NewClusterCommands(g state.Genesis, initialAdmin string) []state.Command {
+	if g.ClusterID == "" {
+		g.ClusterID = uuid.New().String()
+	}
 	// Spaces from the first exact one on are added as seqctl would add them. A node may then omit
 	// them from its configuration.
 	var added []terms.Space
@@ -90,6 +88,9 @@ func createSpaces(g state.Genesis) []state.Command {
 	todo := []state.Command{g.OwningAll(), state.SetVersion{Version: state.MinVersion}}
 	for _, space := range added {
 		todo = append(todo, state.AddSpace{Space: space})
+	}
+	if initialAdmin != "" {
+		todo = append(todo, state.PutUser{User: access.User{Name: initialAdmin, Role: access.Admin}, Key: access.NewToken()})
 	}
 	return todo
 }

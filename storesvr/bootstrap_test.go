@@ -13,7 +13,7 @@ import (
 func TestNewSetWaitsForRestoreIfAnyStoreIsConfiguredToWait(t *testing.T) {
 	// Only n3 is configured to start out of service. Repeat until another store wins the election.
 	for otherLed := false; !otherLed && !t.Failed(); {
-		simulate(t, 3, func(c *Config) { c.FoundClosed = c.ID == "n3" }, func(t *testing.T, g *group) {
+		simulate(t, 3, func(c *Config) { c.MayHaveLostData = c.ID == "n3" }, func(t *testing.T, g *group) {
 			n := g.leader()
 			otherLed = n.cfg.ID != "n3"
 			if closed := metaOf(t, n).Closed; closed != status.FoundClosed {

@@ -109,9 +109,6 @@ type Config struct {
 	DialSets func(addr string) (moves.Conn, error)
 	// Placement tunes the balancing of sections. Zero fields take their defaults.
 	Placement placement.Limits
-	// FoundClosed makes a new Set start out of service, until an operator restores a backup or
-	// reopens it.
-	FoundClosed bool
 	// MayHaveLostData says that nobody has declared the Set new. An empty Set then starts closed, unless it
 	// is an added one to which the directory assigns no keys.
 	MayHaveLostData bool
@@ -237,7 +234,7 @@ func (c *Config) CheckLimits() (problems []*ConfigError) {
 func (c *Config) raftNode(changed *notify.Signal) raftnode.Config {
 	return raftnode.Config{
 		ID: c.ID, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
-		Peers: c.Peers, Bootstrap: c.Bootstrap, PeersAreAll: c.PeersAreAll, FoundClosed: c.FoundClosed, Timeout: c.RaftTimeout,
+		Peers: c.Peers, Bootstrap: c.Bootstrap, PeersAreAll: c.PeersAreAll, Timeout: c.RaftTimeout,
 		SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, SnapshotInterval: c.SnapshotInterval, RequestsMax: uint64(c.RequestIDs),
 		Changed: changed, Logger: c.Logger, Bugs: c.Bugs,
 	}

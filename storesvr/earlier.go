@@ -9,11 +9,12 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// closedDirectoryPoll is how often a store without data asks whether the directory has been restored.
+// closedDirectoryPoll is how often a store without data asks whether the directory has been opened.
 const closedDirectoryPoll = 250 * time.Millisecond
 
 // lostData decides whether a Set that is about to be bootstrapped may have issued numbers before. The first
@@ -34,7 +35,7 @@ func (l *lostData) result() (lost bool, whyUnknown string) {
 		return *owns, ""
 	}
 	return false, "only an open directory can tell whether this Set is new or has lost its keys: check the directory setting, and " +
-		"start, recover or restore the first Set; if that restore needs this Set, start it with found_closed"
+		"start the first Set, or recover it as in " + status.RecoveryRunbook
 }
 
 // askDirectory finds out whether an added Set that has no data owns keys.
@@ -81,8 +82,5 @@ func (n *Node) warnOfIgnoredSettings() {
 	if cfg.ClusterID != "" && cfg.ClusterID != m.Genesis.ClusterID {
 		n.log.Warn("cluster_id applies only at bootstrap, and this cluster has another: correct or remove the setting",
 			zap.String("cluster_id", cfg.ClusterID), zap.String("id", m.Genesis.ClusterID))
-	}
-	if cfg.FoundClosed && m.Closed == "" && m.Genesis.Closed == "" && m.Untouched == 0 {
-		n.log.Warn("found_closed applies only at bootstrap, and this Set was bootstrapped open: to restore a backup, use seqctl restore --close")
 	}
 }

@@ -123,12 +123,12 @@ func TestMigrationTakesNothingFromASourceThatLostItsData(t *testing.T) {
 }
 
 func TestIgnoredBootstrapSettingsAreLogged(t *testing.T) {
-	for applied, want := range map[bool]int{true: 0, false: 3} {
+	for applied, want := range map[bool]int{true: 0, false: 2} {
 		core, logs := observer.New(zap.WarnLevel)
 		given := applied
 		simulate(t, 1, func(c *Config) {
 			if c.Logger = zap.New(core); given {
-				c.InitialAdmin, c.ClusterID, c.FoundClosed = "admin", "chosen", true
+				c.InitialAdmin, c.ClusterID = "admin", "chosen"
 			}
 		}, func(t *testing.T, g *group) {
 			g.leader()

@@ -25,13 +25,15 @@ type Standing struct {
 	// AlwaysAlone reports that the Set is bootstrapped and has never had a store other than this
 	// one.
 	AlwaysAlone bool
+	// Superseded reports that a member has recovered the Set without this store. That member need not be in any settings.
+	Superseded bool
 }
 
 // Standing returns what this store's data directory records about its membership.
 func (n *Node) Standing() Standing {
 	id := n.st.Identity.Identity()
 	return Standing{
-		BootstrapID: id.BootstrapID, Term: n.group.Status().Term,
+		BootstrapID: id.BootstrapID, Term: n.group.Status().Term, Superseded: n.group.Superseded(),
 		AlwaysAlone: id.BootstrapID != "" && len(id.Seen) == 0 && len(n.group.Members()) == 1,
 	}
 }

@@ -45,7 +45,7 @@ func TestASetConfirmsAForgottenCommitOnlyIfItIsOpenAndHasTheRanges(t *testing.T)
 		expect(after, state.OK, "")
 		expect(before, state.RefusedOldPart, "its ranges differ")
 		propose(t, second, state.Close{Reason: "lost"})
-		expect(after, state.RefusedOldPart, "once it is restored")
+		expect(after, state.RefusedOldPart, "once it is recovered")
 	})
 }
 

@@ -74,7 +74,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	cfg.Logger = cfg.Logger.With(zap.String("set", cfg.Set), zap.String("store", cfg.ID))
 	changed := notify.NewSignal()
 	groupConfig := cfg.raftNode(changed)
-	lost := &lostData{possible: cfg.MayHaveLostData && !cfg.FoundClosed, added: len(cfg.Directory) > 0}
+	lost := &lostData{possible: cfg.MayHaveLostData, added: len(cfg.Directory) > 0}
 	groupConfig.LostData = lost.result
 	group, err := raftnode.Start(groupConfig, st, tr)
 	if err != nil {
@@ -102,7 +102,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	n.census = newCensus(group, n.leader.Counts().Ops.Load)
 	n.admin = admin.New(n.ctx, admin.Config{
 		Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout,
-		Guard: cfg.Guard, Backups: n.backups, Missing: st.Missing, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin,
+		Guard: cfg.Guard, Backups: n.backups, Missing: st.Missing, Certs: cfg.Certs,
 		Spaces: cfg.Spaces, UploadFailure: uploads.Failure, NewestUpload: uploads.Newest, StoredKeys: n.census.Keys,
 		SpaceKeys: n.census.Spaces, CheckNoBackups: n.cfg.CheckNoBackups,
 	}, group, n.leader, n.moves)
@@ -116,7 +116,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 			n.recordGrowth, n.closeIfBehindBucket, n.updateRaftAddress, n.census.Run)
 		n.leader.Run(n.bootstrapCommands, duties...)
 	})
-	n.wg.Go(n.reportFailure)
+	n.Supervise(n.awaitFailure)
 	if cfg.Guard != nil {
 		n.learnUsers()
 		n.wg.Go(n.followUsers)
@@ -135,12 +135,25 @@ func (n *Node) bootstrapped() (yes bool) {
 	return yes || n.st.Identity.Identity().BootstrapID != ""
 }
 
-func (n *Node) reportFailure() {
+func (n *Node) awaitFailure(ctx context.Context) error {
 	select {
 	case <-n.group.Failed():
-		n.failed <- n.group.Err()
-	case <-n.ctx.Done():
+		return n.group.Err()
+	case <-ctx.Done():
+		return nil
 	}
+}
+
+// Supervise runs a check until the node stops. If the check returns an error, Failed delivers it.
+func (n *Node) Supervise(check func(context.Context) error) {
+	n.wg.Go(func() {
+		if err := check(n.ctx); err != nil {
+			select {
+			case n.failed <- err:
+			default:
+			}
+		}
+	})
 }
 
 // Failed returns a channel that delivers, once, the error that made the node stop participating.

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -246,14 +247,23 @@ func TestLeaderRejectsDifferentBootstrapID(t *testing.T) {
 func TestReopeningSetRequiresNonzeroSafetyMargin(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		n := g.leader()
-		if rep, err := n.admin.CloseSet(t.Context(), &seqpb.CloseSetRequest{Reason: "old data"}); err != nil || rep.Refusal != nil {
-			t.Fatal(rep, err)
-		}
+		g.mustPropose(state.Close{Reason: "old data"})
 		for margin, opens := range []bool{false, true} {
 			rep, err := n.admin.ReopenSet(t.Context(), &seqpb.ReopenSetRequest{Margin: uint64(margin)})
 			if done := err == nil && rep.Refusal == nil; done != opens || (metaOf(t, n).Closed == "") != opens {
 				t.Errorf("margin %d: %v, %v", margin, rep, err)
 			}
+		}
+	})
+}
+
+// An older seqctl ends its restore into an empty Set with such a request.
+func TestSetIsNotReopenedWithoutTheUsersOfABackup(t *testing.T) {
+	simulate(t, 1, func(c *Config) { c.MayHaveLostData = true }, func(t *testing.T, g *group) {
+		n := g.leader()
+		rep, err := n.admin.ReopenSet(t.Context(), &seqpb.ReopenSetRequest{Margin: 1, Details: &seqpb.RestoreDetails{Users: []byte{1}}})
+		if err != nil || !strings.Contains(rep.Refusal.GetMessage(), status.RecoveryRunbook) || metaOf(t, n).Closed == "" {
+			t.Error(rep, err)
 		}
 	})
 }

@@ -141,7 +141,7 @@ func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action
 		if m.barred {
 			m.barred, m.phase = false, checkingBootstrap
 		}
-	case one && m.lineage.Superseded(own):
+	case one && (m.lineage.Superseded(own) || status.MayHaveReplaced(slices.Collect(maps.Keys(f))[0], own)):
 		// A recovery advances every counter past this node's numbers, so its arena is not needed.
 		return m.forget(now, fmt.Sprintf("the Set was recovered: its stores have bootstrap ID %v, the session had %s", f, own))
 	case one:

@@ -17,22 +17,33 @@ import (
 // lossUIDs fill two chunks.
 var lossUIDs = []uint64{one, one + 1, one + 2}
 
-// Each run loses the second Set one message later, until a migration ends before that message.
+// Each run loses the second Set one message later, until a migration ends before that message. The Set is recovered
+// from a copy that knows nothing of the migration, or from its last state.
 func TestMigrationEndsAfterASetIsLostAtAnyStep(t *testing.T) {
-	eachStep(t, func(p *play, from, to string, step int32) bool {
-		time.Sleep(12 * time.Second) // A sweep that is due anyway would remove what the loss leaves in the target.
-		if !p.migrateUntil(from, to, step) {
-			return false
-		}
-		set := p.setNamed(away)
-		p.loseSet(set)
-		p.stores[set.stores[0]].foundClosed = true
-		p.restartOn(set.stores, p.emptyDrives(set.stores), false)
-		p.startAlloc(set.allocs[0])
-		p.reopen(set) // as after a restore from a backup that is older than all keys
-		p.expectMigrated(to)
-		return true
-	})
+	t.Parallel()
+	for name, fromBackup := range map[string]bool{"backup": true, "own data": false} {
+		t.Run(name, func(t *testing.T) {
+			eachStep(t, func(p *play, from, to string, step int32) bool {
+				time.Sleep(12 * time.Second) // A sweep that is due anyway would remove what the loss leaves in the target.
+				set := p.setNamed(away)
+				store, saved := set.stores[0], p.copyDrives(set.stores)
+				more := p.migrateUntil(from, to, step)
+				_, _ = p.alloc(p.setNamed(to).allocs[0], one, 5, 100*time.Millisecond) // if the target has activated the chunk
+				p.loseSet(set)
+				if fromBackup {
+					p.swapDisk(store, saved[store])
+				}
+				testenv.Must(p.t, p.recoverOn(store, func(own *state.Meta) *state.Meta {
+					current, _ := p.reconcile(own)
+					return current
+				}))
+				p.startStore(store)
+				p.startAlloc(set.allocs[0])
+				p.expectMigrated(to)
+				return more
+			})
+		})
+	}
 }
 
 // The first Set is recovered from a copy that knows nothing of the migration, or from its last state.
@@ -123,16 +134,19 @@ func TestOtherSetsStayOpenWhenTheFirstSetIsLostAtAnyStepOfTheirMigration(t *test
 	}
 }
 
-// reconcile takes the ranges from the other Sets, as seqsvr recover does. It also returns how many sealed chunks it
+// reconcile takes the ranges from the other Sets, as recover does. It also returns how many sealed chunks it
 // has aborted.
 func (p *play) reconcile(own *state.Meta) (current *state.Meta, aborted int) {
 	var survivors []*state.Meta
-	for _, set := range p.sets[1:] {
+	for _, set := range p.sets {
+		if set.name == own.Genesis.Set {
+			continue
+		}
 		var m state.Meta
 		p.must(p.inspect(set, func(st *state.State) { m = st.Meta.Clone() }), "set %s has no leader", set.name)
 		survivors = append(survivors, &m)
 	}
-	ownership, err := recovery.Reconcile(own, survivors)
+	ownership, err := recovery.Reconcile(own, survivors, nil)
 	testenv.Must(p.t, err)
 	if ownership == nil {
 		return own, 0

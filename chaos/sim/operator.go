@@ -118,7 +118,7 @@ func (x *nemesis) addStore(set *simSet, in string) {
 	x.awaitJoined([]string{in})
 }
 
-// replaceStore follows docs/operate/separate-tiers.md. The new store must catch up first, because it may be
+// replaceStore follows "Add nodes" in docs/operate/separate-tiers.md. The new store must catch up first, because it may be
 // unable to vote until then, and removing the old store may trigger an election that needs its vote.
 func (x *nemesis) replaceStore(set *simSet, out, in string) {
 	x.addStore(set, in)

@@ -29,10 +29,8 @@ type storeHost struct {
 	// The standalone flag is set if the store was started without peers. Such a store may have
 	// formed its own cluster, so the simulator must not query it.
 	standalone bool
-	// foundClosed is the setting with which an operator replaces a lost Set.
-	foundClosed bool
-	proc        *network.Process
-	node        *storesvr.Node
+	proc       *network.Process
+	node       *storesvr.Node
 	// The ended channel is closed when all goroutines of the machine's most recent process have
 	// exited.
 	ended chan struct{}
@@ -88,7 +86,7 @@ func (c *Cluster) tryStore(id string) error {
 	cfg := storesvr.Config{
 		ID: id, Cluster: clusterName, Set: h.set.name, ClusterID: clusterID,
 		RPCAddr: rpcAddr(id), RaftAddr: raftAddr(id), HTTPAddr: id + ":7180",
-		Peers: peers, Bootstrap: len(peers) > 0, FoundClosed: h.foundClosed,
+		Peers: peers, Bootstrap: len(peers) > 0,
 		Sections: c.opt.Sections, Spaces: terms.DefaultSpaces(), LeaseTTL: c.opt.TTL, RequestIDs: c.opt.requestIDs,
 		// Keep at least one AppendEntries batch of log entries after a snapshot. The leader may
 		// have to resend a batch whose acknowledgment was lost.

@@ -122,7 +122,7 @@ func (m *model) addSpace() {
 	testenv.EventuallySucceeds(m.t, modelTimeout, func() error { _, err := m.sdk.Current(m.ctx, k.key()); return err })
 }
 
-// dropSpace drops the newest of the added spaces. The backup that follows keeps a restore from bringing it back.
+// dropSpace drops the newest of the added spaces. The backup that follows keeps a recovery from bringing it back.
 func (m *model) dropSpace() {
 	k := m.keys[len(m.keys)-1]
 	if !strings.HasPrefix(k.space, "space") {

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -128,10 +127,11 @@ func (m *model) checkCutover() {
 
 func (m *model) backup() {
 	m.awaitOpen()
-	file := m.path("backup")
+	m.backups = filepath.Join(m.dir, "backups")
+	m.must(os.MkdirAll(m.backups, 0o700))
+	file := filepath.Join(m.backups, m.unique("backup"))
 	m.seqctl("backup %s", file)
-	m.backups = []string{file + ".s1", file + ".s2"}
-	m.savedExact = maps.Clone(m.exact)
+	m.newest = []string{file + ".s1", file + ".s2"}
 	for _, k := range m.keys {
 		k.saved = k.seeded
 	}
@@ -147,7 +147,7 @@ func (m *model) beginDisaster() {
 }
 
 func (m *model) backUpIfAdvised() {
-	if m.backups == nil {
+	if m.newest == nil {
 		m.backup()
 		m.traffic()
 	}
@@ -162,51 +162,54 @@ func (m *model) traffic() {
 	}
 }
 
-func (m *model) runRestore(flags string) {
-	margin := rapid.SampledFrom([]string{"", "", "--margin 5000000000"}).Draw(m.t, "margin")
-	m.seqctl("restore %s --yes %s %s", strings.Join(m.backups, " "), flags, margin)
-	m.forgetPositions()
+func (m *model) drawMargin() string {
+	return rapid.SampledFrom([]string{"", "", "--margin 5000000000"}).Draw(m.t, "margin")
 }
 
-// restore destroys every node and disk, and restores the cluster from the newest backup.
-func (m *model) restore() {
+// recover destroys the disk of one Set, and recovers it from the backups.
+func (m *model) recover() {
 	m.beginDisaster()
 	m.backUpIfAdvised()
-	m.kill()
-	tokens := m.tokens
-	m.tokens = nil
-	m.bootstrap(true)
-	m.awaitStatus(func(s *answers.Set) bool { return s.Closed != "" })
-	if _, err := m.try("reopen --age 1m --yes"); err == nil {
-		m.t.Fatal("reopen --age opened a cluster without data")
-	}
-	m.runRestore("")
-	m.tokens, m.exact = tokens, maps.Clone(m.savedExact)
-	testenv.EventuallySucceeds(m.t, modelTimeout, func() error {
-		_, err := m.try("set create s2 --stores %s", m.secondStore)
-		return err
-	})
+	m.loseAndRecover()
+}
+
+// recoverAfterMove loses a Set whose backups have missed a migration.
+func (m *model) recoverAfterMove() {
+	m.beginDisaster()
+	m.backup()
+	m.move()
+	m.allocate()
+	m.loseAndRecover()
+}
+
+// loseAndRecover leaves the AllocSvrs and the client running.
+func (m *model) loseAndRecover() {
+	set, flags := rapid.SampledFrom([]string{"s1", "s2"}).Draw(m.t, "set"), m.drawMargin()
 	for _, k := range m.keys {
-		k.seeded = k.saved
+		if m.setOf(k) == set {
+			k.seeded, k.known = k.saved, false
+		}
 	}
+	if m.request != nil {
+		m.request.committed = false
+	}
+	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error {
+		m.must(os.RemoveAll(dir))
+		said, err := recoverDir(m.ctx, set, dir, flags+" --backup "+m.backups)
+		m.t.Log(said)
+		return err
+	}))
 	m.awaitOpen()
-	m.connect()
 	m.replaceGenerators()
 }
 
-func (m *model) restoreInPlace() {
+func (m *model) merge() {
 	m.backUpIfAdvised()
 	if rapid.Bool().Draw(m.t, "switch") {
 		m.switchSpace()
 	}
-	if m.disasters == 2 || rapid.Bool().Draw(m.t, "stay open") {
-		m.runRestore("--merge")
-		return
-	}
-	m.beginDisaster()
-	m.runRestore("--close")
-	m.awaitOpen()
-	m.replaceGenerators()
+	m.seqctl("restore %s --merge --yes %s", strings.Join(m.newest, " "), m.drawMargin())
+	m.forgetPositions()
 }
 
 // reopen tests recovery from a store that was rolled back to an old disk image while its AllocSvrs

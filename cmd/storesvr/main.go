@@ -4,23 +4,33 @@ package main
 import (
 	"fmt"
 
+	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/daemon"
+	"github.com/seqsvr/seqsvr/cmd/internal/recovercmd"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
 )
 
 func main() {
 	c := &config.StoreSvr{}
-	root := daemon.Server("storesvr", "Run one StoreSvr: a member of a Set's Raft group", example, c, &c.Log, &c.StopTimeout,
-		func(log *zap.Logger) (*daemon.Running, error) { return start(c, log) })
+	root := storeCommand("Run one StoreSvr: a member of a Set's Raft group", c, c)
 	root.Long += "\nA new cluster needs storesvr create first."
-	created := &config.StoreSvr{}
-	root.AddCommand(daemon.Create("storesvr", "  storesvr create --config /etc/seqsvr/storesvr.yaml", created, created))
+	created, recovered := &config.StoreSvr{}, &config.StoreSvr{}
+	recovery := recovercmd.OfStore(recovered)
+	root.AddCommand(
+		daemon.Create("storesvr", "  storesvr create --config /etc/seqsvr/storesvr.yaml", created, created),
+		recovery.Describe(storeCommand(recovercmd.Short, recovery, recovered), "storesvr"),
+	)
 	root.CompletionOptions.DisableDefaultCmd = true
 	cli.Main(root)
+}
+
+func storeCommand(short string, settings daemon.Settings, c *config.StoreSvr) *cobra.Command {
+	return daemon.Server("storesvr", short, example, settings, &c.Log, &c.StopTimeout,
+		func(log *zap.Logger) (*daemon.Running, error) { return start(c, log) })
 }
 
 const example = `  storesvr --config /etc/seqsvr/storesvr.yaml

@@ -53,7 +53,6 @@ var rules = withOperations(map[string]Rule{
 	"rpc Admin/AddStore":    {Admin, Whole},
 	"rpc Admin/RemoveStore": {Admin, Whole},
 	"rpc Admin/Backup":      {Admin, Whole},
-	"rpc Admin/CloseSet":    {Admin, Whole},
 	"rpc Admin/ReopenSet":   {Admin, Whole},
 
 	"rpc SetAdmin/SetList":      {Read, Any},

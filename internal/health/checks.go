@@ -74,7 +74,7 @@ func (s *Set) problems(now time.Time) []Problem {
 	if s.Unheard() {
 		in.add(Problem{
 			Kind: SetUnreachable, Bad: true, Command: s.startCommand("storesvr"),
-			Why: "Without a quorum its keys are not served. Start a majority of its stores with their latest data, or follow " + status.QuorumRunbook + ".",
+			Why: "Without a quorum its keys are not served. Start a majority of its stores with their latest data, or follow " + status.RecoveryRunbook + ".",
 		}, "Set %s does not answer", s.Name)
 		return in.found
 	}
@@ -119,7 +119,7 @@ func (s *inspection) checkData() {
 	if s.Closed != "" {
 		advice, command := "To continue its counters, "+status.RecoverRemedy+"; "+status.CountersAdvice+".", "seqsvr recover --help"
 		if s.startCommand("storesvr") == startTier("storesvr") {
-			command = "seqctl restore --help"
+			command = "storesvr recover --help"
 		}
 		if !status.NeedsRestore(s.Closed) {
 			advice += " If no backup is newer than its data, run seqctl reopen."
@@ -138,7 +138,7 @@ func (s *inspection) checkData() {
 	if s.Differ != "" {
 		s.add(Problem{
 			Kind: ReplicasDiverged, Bad: true, Command: "seqctl backup FILE --data DIR",
-			Why: `The correct replica is unknown. Follow "Replicas have diverged" in docs/operate/recovery-exceptions.md.`,
+			Why: `The correct replica is unknown. Follow "Replicas have diverged" in docs/operate/recovery.md.`,
 		}, "Set %s: %s", s.Name, s.Differ)
 	}
 }
@@ -176,7 +176,7 @@ func (s *inspection) checkQuorum() {
 		}
 		s.add(Problem{
 			Kind: NoQuorum, Bad: true, Command: "seqctl nodes",
-			Why: "Such stores may not vote. Start a majority with their latest data, or use seqsvr recover as in " + status.QuorumRunbook +
+			Why: "Such stores may not vote. Start a majority with their latest data, or recover the Set as in " + status.RecoveryRunbook +
 				"; " + status.CountersAdvice + ". If all are empty, seqsvr health on a node says what their bootstrap waits for.",
 		}, "Set %s has no quorum: %d of %d stores run on empty or stale data (%s)%s", s.Name, len(recovering), len(s.Stores), strings.Join(recovering, ", "), unreachable)
 		return
@@ -185,7 +185,7 @@ func (s *inspection) checkQuorum() {
 		s.add(Problem{
 			Kind: NoQuorum, Bad: true, Command: s.startCommand("storesvr"),
 			Why: "Its keys are not served once the leases expire. Start the stores; service resumes when a majority is up. " +
-				"If their data is gone, use seqsvr recover as in " + status.QuorumRunbook + "; " + status.CountersAdvice + ".",
+				"If their data is gone, recover the Set as in " + status.RecoveryRunbook + "; " + status.CountersAdvice + ".",
 		}, "Set %s has no quorum: %d of %d stores are unreachable (%s)", s.Name, len(down), len(s.Stores), strings.Join(down, ", "))
 		return
 	}
@@ -246,7 +246,7 @@ func (s *inspection) checkFiles() {
 			s.add(Problem{
 				Kind: DataDeleted, Node: n.Id, Bad: true, Command: s.startCommand("storesvr"),
 				Why: "It fails at its next flush or backup. Restart it on an empty directory, one store at a time, and it copies the data from the others. " +
-					"If all are affected, stop the writers and follow " + status.QuorumRunbook + ".",
+					"If all are affected, stop the writers and follow " + status.RecoveryRunbook + ".",
 			}, "Store %s runs on deleted data: %s is gone", n.Id, path)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -97,7 +98,7 @@ func TestProblemsAreReportedMostSevereFirst(t *testing.T) {
 			if p.Kind == "" || p.Why == "" || p.Command == "" {
 				t.Errorf("%s: %+v says not what to do", c.name, p)
 			}
-			if p.Kind == NoQuorum && (!strings.Contains(p.Why, "seqsvr recover") || !strings.Contains(p.Why, "--counters")) {
+			if p.Kind == NoQuorum && (!strings.Contains(p.Why, status.RecoveryRunbook) || !strings.Contains(p.Why, "--counters")) {
 				t.Errorf("%s: %q lacks the manual's command", c.name, p.Why)
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/brief"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 )
@@ -86,14 +87,14 @@ func MissingProblems(missing RangesBySet) (problems []Problem) {
 	for _, name := range slices.SortedFunc(maps.Keys(missing), brief.CompareNames) {
 		keys := brief.Ranges(missing[name])
 		p := Problem{
-			Kind: RangesMissing, Bad: true, Set: name, Command: "seqctl restore --help",
+			Kind: RangesMissing, Bad: true, Set: name, Command: "seqctl set list",
 			What: fmt.Sprintf("Set %s lacks keys that the directory assigns to it: %s", name, keys),
 			Why: "They are not served. Its stores have started on empty or stale data. " +
-				`Start them with their latest data, or follow "A Set is lost" in docs/operate/recovery-exceptions.md.`,
+				"Start them with their latest data, or " + status.StaleRangesRemedy + ".",
 		}
 		if name == sets.Unassigned {
-			p.What, p.Command = "No Set owns "+keys, "seqctl set list"
-			p.Why = `These keys are not served. Follow "Rebuild a cluster of several Sets" in docs/operate/recovery-exceptions.md.`
+			p.What = "No Set owns " + keys
+			p.Why = "These keys are not served. Recover the first Set, as in " + status.SeveralSetsRunbook + "."
 		}
 		problems = append(problems, p)
 	}

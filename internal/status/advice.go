@@ -1,12 +1,16 @@
 package status
 
-// QuorumRunbook names the procedure for a Set whose quorum cannot be brought back.
-const QuorumRunbook = `"Recover lost data" in docs/operate/recovery.md`
+// These name the procedures of the manual. A store cannot tell how it is deployed, so advice names no binary.
+const (
+	// RecoveryRunbook is for a Set whose stores have lost their quorum or their data, or have been rolled back.
+	RecoveryRunbook = `"Recover lost data" in docs/operate/recovery.md`
+	NoBackupRunbook = `"There is no backup" in docs/operate/recovery.md`
+	// SeveralSetsRunbook is for Sets that disagree about their keys.
+	SeveralSetsRunbook = `"Several Sets" in docs/operate/recovery.md`
+)
 
 // RecoverRemedy is the advice for a Set whose stores have all lost their data, or have been rolled back.
-// A store cannot tell how it is deployed, so the advice names both commands, as the manual does.
-const RecoverRemedy = "follow " + QuorumRunbook + ": stop the nodes, and run seqsvr recover --backup on one " +
-	"(with separate tiers or the Helm chart, use seqctl restore)"
+const RecoverRemedy = "follow " + RecoveryRunbook + ": stop the Set's stores, and run recover --backup on one"
 
 // CountersAdvice belongs to any advice or plan that leads to a margin, because a margin cannot be taken back.
 const CountersAdvice = "if your database has the last numbers, --counters continues conversations exactly, without the permanent margin"
@@ -15,14 +19,14 @@ const CountersAdvice = "if your database has the last numbers, --counters contin
 const NewClusterRemedy = "only if the cluster has never issued a number, run seqctl reopen --new"
 
 // DescribeClosed rewords the stored reason why a Set is closed, for an operator. FoundClosed names
-// only one of its two causes, and cannot be changed.
+// a setting that no longer exists, and cannot be changed. Scripts of the Kubernetes page wait for "waits for a restore".
 func DescribeClosed(reason string) string {
 	if AwaitsRestore(reason) {
 		return "it was bootstrapped without data and waits for a restore, because its stores were started on empty directories " +
-			"without the create command, or with found_closed"
+			"without the create command"
 	}
 	return reason
 }
 
 // StaleRangesRemedy is the advice for a Set that is closed with StaleRanges.
-const StaleRangesRemedy = `follow "A Set's data predates a migration" in docs/operate/recovery-exceptions.md`
+const StaleRangesRemedy = "recover this Set while the others run, as in " + SeveralSetsRunbook

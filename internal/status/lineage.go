@@ -35,6 +35,18 @@ func Supersedes(id, old string) bool {
 	return Recovered(id) && origin(id) == origin(old) && (!Recovered(old) || id > old)
 }
 
+// unknownOriginPrefix marks a Set that was recovered without any of its data, which held its bootstrap ID.
+const unknownOriginPrefix = "unknown-"
+
+// UnknownOrigin returns an ID that stands for the lost one of such a Set.
+func UnknownOrigin() string { return unknownOriginPrefix + rand.Text() }
+
+// MayHaveReplaced reports whether a recovery has given a Set the first ID, and the loss of all data makes it impossible
+// to tell whether the Set had the second.
+func MayHaveReplaced(id, old string) bool {
+	return Recovered(id) && (strings.HasPrefix(origin(id), unknownOriginPrefix) || strings.HasPrefix(origin(old), unknownOriginPrefix))
+}
+
 // Lineage remembers the recoveries that a node has heard of, so that it never returns to a
 // bootstrap that one of them replaced. The zero value knows of none.
 type Lineage struct {

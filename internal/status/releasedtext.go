@@ -17,8 +17,8 @@ func IsUnknownAlloc(r *seqpb.Refusal) bool {
 	return r.GetCode() == seqpb.RefusalCode_REFUSAL_INVALID && strings.HasPrefix(r.GetMessage(), UnknownAlloc)
 }
 
-// FoundClosed is the reason that a new Set gives for not serving when it was configured to wait for
-// a backup to be restored (the found_closed setting). An operator must restore or reopen the Set.
+// FoundClosed is the reason that a Set gives for not serving if it was bootstrapped in place of one that may have
+// lost its data.
 const FoundClosed = "it was bootstrapped with found_closed and waits for a restore"
 
 // foundClosedV1 is the text that version 0.2.0 stored instead of the FoundClosed constant.

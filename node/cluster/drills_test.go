@@ -16,28 +16,20 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // drill runs the commands of a recovery procedure in the manual against real processes.
 type drill struct {
-	t      *testing.T
-	p      *Processes
-	work   string
-	closed bool
-	// steps maps the text of each manual step in a procedure to a function that performs it.
-	steps map[string]func()
+	t    *testing.T
+	p    *Processes
+	work string
 	// highest number issued for each key
 	last map[client.Key]int64
 }
 
 func newDrill(t *testing.T, o ProcessOptions) *drill {
-	d := &drill{t: t, work: t.TempDir(), steps: map[string]func(){}, last: map[client.Key]int64{}}
-	o.Settings = func(node string) map[string]string {
-		if d.closed && node[0] == 's' {
-			return map[string]string{"found_closed": "true"}
-		}
-		return nil
-	}
+	d := &drill{t: t, work: t.TempDir(), last: map[client.Key]int64{}}
 	o.LeaseTTL = lease.DefaultTTL // the procedures wait for elections and for leases to end
 	d.p = startProcesses(t, o)
 	return d
@@ -46,20 +38,15 @@ func newDrill(t *testing.T, o ProcessOptions) *drill {
 var (
 	consoleBlock = regexp.MustCompile("(?s)```console\n(.*?)```")
 	dataPath     = regexp.MustCompile(`/var/lib/seqsvr/(\w+)`)
-	// Store number N has the address 10.0.0.N.
-	storeAddr = regexp.MustCompile(`10\.0\.0\.(\d):(7110|7120)`)
-	pageTitle = regexp.MustCompile("(?m)^##+ (.*)$")
+	pageTitle    = regexp.MustCompile("(?m)^##+ (.*)$")
 )
 
-var drilled = []string{
-	"Replace a store's disk", "Back up and restore", "Rebuild from a backup", "Rebuild from one store", "Stores were started from stale data",
-	"A Set is lost", "Rebuild a cluster of several Sets", "Replicas have diverged",
-}
+var drilled = []string{"Back up and merge", "Stores were started from stale data", "Replicas have diverged"}
 
 func guide(t *testing.T) string {
 	t.Helper()
 	var pages []string
-	for _, name := range []string{"recovery", "recovery-exceptions", "backups", "separate-tiers"} {
+	for _, name := range []string{"recovery", "backups", "separate-tiers"} {
 		page, err := os.ReadFile("../../docs/operate/" + name + ".md")
 		must(t, err)
 		pages = append(pages, string(page))
@@ -92,16 +79,7 @@ func (d *drill) run(title string) {
 	page, _, _ = strings.Cut(page, "\n##")
 	for _, block := range consoleBlock.FindAllStringSubmatch(page, -1) {
 		for line := range strings.Lines(block[1]) {
-			line = strings.TrimSpace(line)
-			if command, ok := strings.CutPrefix(line, "$ "); ok {
-				d.command(command)
-				continue
-			}
-			step := d.steps[strings.TrimPrefix(line, "# ")]
-			if step == nil {
-				d.t.Fatalf("%s: this test does not know how to %q", title, line)
-			}
-			step()
+			d.command(strings.TrimPrefix(strings.TrimSpace(line), "$ "))
 		}
 	}
 }
@@ -109,13 +87,7 @@ func (d *drill) run(title string) {
 func (d *drill) command(line string) {
 	d.t.Helper()
 	line = dataPath.ReplaceAllString(line, filepath.Join(d.p.opts.Dir, "$1", "data"))
-	line = storeAddr.ReplaceAllStringFunc(line, func(addr string) string {
-		m := d.p.Stores[addr[len("10.0.0.")]-'1']
-		if strings.HasSuffix(addr, ":7120") {
-			return m.RaftAddr
-		}
-		return m.RPCAddr
-	})
+	line = strings.ReplaceAll(line, "s1.yaml", d.p.Stores[0].configPath)
 	ctx, cancel := context.WithTimeout(d.t.Context(), 2*time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, "sh", "-c", line)
@@ -161,18 +133,28 @@ func (d *drill) stop(nodes []*Process) {
 	}
 }
 
-func (d *drill) wipe(nodes []*Process) {
-	for _, m := range nodes {
-		if err := errors.Join(m.RemoveData(), m.RemoveArena()); err != nil {
-			d.t.Fatal(err)
-		}
+// wipe leaves the arenas alone, because no procedure needs to remove them.
+func (d *drill) wipe(stores []*Process) {
+	for _, m := range stores {
+		must(d.t, m.RemoveData())
 	}
 }
 
-func (d *drill) startClosed(nodes []*Process) {
+func (d *drill) recoverOn(store *Process, flags string) {
 	d.t.Helper()
-	d.closed = true
-	d.start(nodes)
+	d.command("storesvr recover --yes --no-start --config " + store.configPath + " " + flags)
+}
+
+// refill starts the recovered first store, and the others empty. It then checks that those have votes.
+func (d *drill) refill() {
+	d.t.Helper()
+	d.wipe(d.p.Stores[1:])
+	d.start(d.p.all())
+	testenv.Eventually(d.t, time.Minute, "three voters", func() bool {
+		rep, err := d.p.Status(d.t.Context())
+		lacksVote := func(s *seqpb.StoreStatus) bool { return !s.Voter }
+		return err == nil && len(rep.Sets[0].Stores) == 3 && !slices.ContainsFunc(rep.Sets[0].Stores, lacksVote)
+	})
 }
 
 func (d *drill) start(nodes []*Process) {
@@ -202,36 +184,52 @@ func TestRecoveryProceduresForLostStores(t *testing.T) {
 	testenv.Long(t)
 	d := newDrill(t, ProcessOptions{})
 	d.issue(50, 100)
-	d.run("Back up and restore")
+	d.run("Back up and merge")
 	d.issue(60, 3000)
 
-	stopAll := func() { d.stop(d.p.all()) }
-	d.steps["stop all storesvr and allocsvr, and remove what is left of their data and arenas"] = func() { stopAll(); d.wipe(d.p.all()) }
-	d.steps["start them with found_closed: true"] = func() { d.startClosed(d.p.all()) }
-	d.run("Rebuild from a backup")
-	d.issue(70, 3000)
+	for keys, flags := range []string{"--backup chat.seqbackup", "--exclude s1 --margin 1000000000"} {
+		d.stop(d.p.all())
+		d.wipe(d.p.Stores)
+		d.recoverOn(d.p.Stores[0], flags)
+		d.refill()
+		d.issue(70+keys, 3000)
+	}
 
-	d.steps["stop all storesvr and allocsvr"] = stopAll
-	d.steps["remove the data and the arenas, and start all with found_closed: true"] = func() { d.wipe(d.p.all()); d.startClosed(d.p.all()) }
-	d.run("Rebuild from one store")
-	d.issue(80, 3000)
-
+	d.stop(d.p.all())
 	d.run("Replicas have diverged")
+	d.refill()
 	d.issue(90, 3000)
 }
 
-func TestRecoveryProcedureForReplacedDisk(t *testing.T) {
+func TestStoresWithDataFromBeforeARecoveryExit(t *testing.T) {
 	testenv.Long(t)
 	d := newDrill(t, ProcessOptions{})
 	d.issue(50, 100)
-	s3 := d.p.Stores[2]
-	d.steps["stop s3, and clear its directory"] = func() { d.stop(d.p.Stores[2:]); d.wipe(d.p.Stores[2:]) }
-	d.steps["start s3 without bootstrap and peers"] = func() {
-		delete(s3.settings, "bootstrap")
-		delete(s3.settings, "peers")
-		must(t, s3.Start())
+	d.stop(d.p.Stores)
+	d.recoverOn(d.p.Stores[0], "")
+	d.start(d.p.Stores[:1])
+	// One knows the survivor only from its data, as if that had been added later.
+	delete(d.p.Stores[2].settings, "peers")
+	delete(d.p.Stores[2].settings, "bootstrap")
+	for _, old := range d.p.Stores[1:] {
+		must(t, old.Start())
 	}
-	d.run("Replace a store's disk")
+	for _, old := range d.p.Stores[1:] {
+		testenv.Eventually(t, time.Minute, "the old store to exit", func() bool { return !old.Running() })
+		if said := old.lastLine(); !strings.Contains(said, "recovered without it") {
+			t.Errorf("%s ends with %q", old.ID, said)
+		}
+	}
+	d.issue(60, 3000)
+}
+
+func TestEmptyStoreRefillsItself(t *testing.T) {
+	testenv.Long(t)
+	d := newDrill(t, ProcessOptions{})
+	d.issue(50, 100)
+	d.stop(d.p.Stores[2:])
+	d.wipe(d.p.Stores[2:])
+	must(t, d.p.Stores[2].StartReady(t.Context()))
 	// Stop another store, so that a quorum depends on the replaced store's vote.
 	d.stop(d.p.Stores[:1])
 	d.issue(60, 30_000)
@@ -268,27 +266,32 @@ func (d *drill) awaitClosed() {
 	})
 }
 
-func TestRecoveryProceduresForLostSet(t *testing.T) {
+// One client runs throughout. It would keep a Set's old routes if their versions started again.
+func TestEachSetIsRecoveredAloneWithAndWithoutItsBackup(t *testing.T) {
 	testenv.Long(t)
-	d := newDrill(t, ProcessOptions{Sets: 2, Stores: 1, Allocs: 1})
+	d := newDrill(t, ProcessOptions{Sets: 2, Stores: 1, Allocs: 2})
 	d.command("seqctl set move --from s1 --to s2 --range 0-30000 --yes")
+	app, err := client.Dial(t.Context(), d.p.Addrs(), client.WithBudget(time.Minute))
+	must(t, err)
+	defer app.Close()
 	d.issue(50, 100)
-	d.command("seqctl backup chat.seqbackup")
-	d.issue(60, 3000)
-	lost := append(d.p.StoresOf("s2"), d.p.AllocsOf("s2")...)
-	d.stop(lost)
-	d.wipe(lost)
-	d.steps["start the stores of s2 on empty directories with found_closed: true, and its allocsvr without their arenas"] = func() { d.startClosed(lost) }
-	d.run("A Set is lost")
-	d.issue(70, 3000)
-
-	d.command("seqctl backup chat.seqbackup")
-	d.issue(80, 3000)
-	first := append(d.p.StoresOf("s1"), d.p.AllocsOf("s1")...)
-	d.stop(first)
-	d.wipe(first)
-	d.steps["stop all nodes of all Sets, and remove their data and arenas"] = func() { d.stop(lost); d.wipe(lost) }
-	d.steps["start those of s1 with found_closed: true"] = func() { d.startClosed(first) }
-	d.run("Rebuild a cluster of several Sets")
-	d.issue(90, 3000)
+	for round, c := range []struct{ set, saved, flags string }{
+		{"s2", "", ""}, {"s1", "", ""}, {"s2", "--set s1", "--exclude s2 --margin 1000000000"}, {"s1", "--set s2", "--exclude s1 --margin 1000000000"},
+	} {
+		folder := fmt.Sprint("saved", round)
+		d.command(fmt.Sprintf("mkdir %s && seqctl backup %[1]s/chat.seqbackup %s", folder, c.saved))
+		d.issue(60+round, 3000)
+		stores := d.p.StoresOf(c.set)
+		d.stop(stores)
+		d.wipe(stores)
+		d.recoverOn(stores[0], "--backup "+folder+" "+c.flags)
+		d.start(stores)
+		d.issue(70+round, 3000)
+		for _, m := range d.p.AllocsOf(c.set) {
+			m.Kill()
+			_, err := app.AllocMany(t.Context(), []client.Request{{Key: client.UID(1), N: 1}, {Key: client.UID(300), N: 1}, {Key: client.UID(1 << 20), N: 1}})
+			must(t, err)
+			d.start([]*Process{m})
+		}
+	}
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/node"
 )
 
 // openIMData has a conversation for each trace that a number can leave in MongoDB, and a stale counter in Redis.
@@ -37,16 +36,12 @@ func TestOpenIMRecoversItsCountersAndGoesBack(t *testing.T) {
 	testenv.NeedPrograms(t, "mongod", "mongoexport", "mongoimport", "redis-cli", "jq")
 	spaces, err := terms.ParseSpaces([]string{"openim:name:exact"})
 	must(t, err)
-	lost := start(t, Options{Stores: 1, Allocs: 1, Spaces: spaces}).Endpoints().RPC
-	empty, err := Start(Options{Dir: MemoryDir(t), Stores: 1, Allocs: 1, Store: func(c *node.StoreConfig) { c.FoundClosed = true }})
-	must(t, err)
-	t.Cleanup(empty.Kill)
+	first := start(t, Options{Stores: 1, Allocs: 1, Spaces: spaces})
 	work, redis := t.TempDir(), "redis://"+servers.StartRedis(t).Addr
 	env := []string{
-		"PATH=" + testenv.Binaries(t, "seqctl") + ":" + os.Getenv("PATH"),
+		"PATH=" + testenv.Binaries(t, "seqctl", "storesvr") + ":" + os.Getenv("PATH"),
 		"MONGO_URI=mongodb://" + servers.MongoDB(t) + "/openim_v3",
 		"REDIS_URL=" + redis + "/3",
-		"SEQ_SERVER=" + empty.Endpoints().RPC,
 	}
 	run := func(script string, succeeds bool, phrases ...string) {
 		t.Helper()
@@ -63,9 +58,13 @@ func TestOpenIMRecoversItsCountersAndGoesBack(t *testing.T) {
 		}
 	}
 	run(openIMData, true)
-	run("export SEQ_SERVER="+lost+"; seqctl --space openim alloc si_1_2 -n 90; seqctl backup old.seqbackup", true)
+	run("export SEQ_SERVER="+first.Endpoints().RPC+"; seqctl --space openim alloc si_1_2 -n 90; seqctl backup old.seqbackup", true)
 	run(openIMScript(t, "Recover lost counters"), true)
-	run("seqctl restore old.seqbackup --counters openim=stored.csv --redis-databases 0=openim --yes", true, "3 keys are new, 1 ahead")
+	first.Kill()
+	dir := MemoryDir(t)
+	run("storesvr recover --cluster dev --node n1 --data "+dir+"/n1 --backup old.seqbackup --counters openim=stored.csv --yes --no-start",
+		true, "3 keys are new, 1 ahead")
+	env = append(env, "SEQ_SERVER="+start(t, Options{Dir: dir, Stores: 1, Allocs: 1, Spaces: spaces}).Endpoints().RPC)
 	run("seqctl --space openim alloc si_1_2 -o json", true, `"first":116,`)
 	run("seqctl --space openim alloc si_new -o json", true, `"first":1,`)
 

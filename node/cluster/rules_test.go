@@ -132,14 +132,11 @@ func adminOf(t *testing.T, addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// An empty CloseSet request would take the Set out of service, so the test sends an invalid one.
-var requests = map[string][]byte{"Admin/CloseSet": append([]byte{1<<3 | 2, 0xd0, 0x0f}, bytes.Repeat([]byte("x"), 2000)...)}
-
 var packages = map[string]string{"Health": "grpc.health.v1.", "ServerReflection": "grpc.reflection.v1."}
 
 // call sends one RPC and reports whether the server rejected the caller as unauthorized.
 func call(ctx context.Context, transport http.RoundTripper, addr, name, token string) (refused bool, err error) {
-	body := append([]byte{0, 0, 0, 0, 0}, requests[name]...)
+	body := []byte{0, 0, 0, 0, 0}
 	binary.BigEndian.PutUint32(body[1:], uint32(len(body)-5))
 	service, _, _ := strings.Cut(name, "/")
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr+"/"+cmp.Or(packages[service], "seqsvr.v1.")+name, bytes.NewReader(body))

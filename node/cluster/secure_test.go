@@ -237,7 +237,7 @@ func TestOnlyAnOpenSetRefusesAnUnknownTokenForGood(t *testing.T) {
 		ca := certstest.New(t, "prod")
 		c, err := Start(Options{
 			Name: ca.Cluster(), Dir: MemoryDir(t), Stores: 1, Allocs: 1, LeaseTTL: LeaseTTL,
-			Store: func(s *node.StoreConfig) { s.Certs, s.InitialAdmin, s.FoundClosed = ca.Own(s.ID), "admin", closed },
+			Store: func(s *node.StoreConfig) { s.Certs, s.InitialAdmin, s.MayHaveLostData = ca.Own(s.ID), "admin", closed },
 			Alloc: func(a *node.AllocConfig) { a.Certs = ca.Own(a.Node) },
 		})
 		must(t, err)

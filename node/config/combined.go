@@ -52,6 +52,9 @@ func Load(args ...string) (*Combined, error) {
 	return c, nil
 }
 
+// ListsPeers reports whether the setting peers is given, if only with this node.
+func (c *Combined) ListsPeers() bool { return len(c.peers) > 0 }
+
 // derivedKeys lists StoreSvr and AllocSvr settings that the combined binary fills in itself.
 var derivedKeys = []string{"node", "data", "peers", "bootstrap", "stores", "arena", "test-log-delay"}
 

@@ -296,6 +296,12 @@ func (k *Keys) suggest(key string) string {
 	if key == "spaces" && k.lacksSpaces() {
 		return `: did you mean "space_settings"?`
 	}
+	if key == "found_closed" {
+		return ": delete it, because a Set without data starts closed by itself"
+	}
+	if key == "rpc_listen" && k.fs.Lookup("join") != nil {
+		return ": a file of separate tiers needs the binary storesvr or allocsvr"
+	}
 	best, bestDistance := "", 3
 	k.fs.VisitAll(func(f *pflag.Flag) {
 		if d := levenshtein.ComputeDistance(fileKey(f.Name), key); d < bestDistance {

@@ -31,7 +31,6 @@ type StoreSvr struct {
 	FreezeTimeout                      time.Duration
 	PartKeys                           int
 	SnapshotThreshold, TrailingLogs    uint64
-	FoundClosed                        bool
 	BackupDir, BackupURL               string
 	BackupEvery                        time.Duration
 	BackupKeep                         int
@@ -82,7 +81,6 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.Uint64Var(&c.SnapshotThreshold, "snapshot-threshold", storesvr.DefaultSnapshotThreshold, "log entries between snapshots; at least one per 256 keys")
 	fs.Uint64Var(&c.TrailingLogs, "trailing-logs", storesvr.DefaultTrailingLogs, "log entries kept after a snapshot, for followers that lag; fewer if they are large")
 	fs.IntVar(&c.StoreMemoryMB, "store-memory-mb", 0, "memory budget of the store in MB, from 200 to 16384, without the page cache; 0 for a third of the machine's or container's memory, or less beside a large arena, but at least 400")
-	fs.BoolVar(&c.FoundClosed, "found-closed", false, "bootstrap the Set closed: it serves nothing until a backup is restored (seqctl restore)")
 	fs.StringVar(&c.BackupDir, "backup-dir", "", "directory for scheduled backups, preferably on another disk; empty for none")
 	fs.StringVar(&c.BackupURL, "backup-url", "", "also upload the backups in backup_dir to s3://BUCKET/FOLDER[?endpoint=URL&region=NAME], with the usual AWS credentials; empty for none")
 	fs.DurationVar(&c.BackupEvery, "backup-every", storesvr.DefaultBackupEvery, "how often a backup is made")

@@ -96,14 +96,15 @@ var explainedIn = map[string]string{
 	"seqctl certs rotate-ca": "[Rotate the CA](../operate/security.md#rotate-the-ca)",
 	"seqctl cutover":         "[Live cutover](../use/replace-redis.md#live-cutover)",
 	"seqctl cutover start":   "[Live cutover](../use/replace-redis.md#live-cutover)",
-	"seqctl reopen":          "[Recovery: exceptions and rebuilds](../operate/recovery-exceptions.md#closed-sets-and-stale-data)",
-	"seqctl restore":         "[Recovery](../operate/recovery.md) and [Backups](../operate/backups.md)",
+	"seqctl reopen":          "[Recovery](../operate/recovery.md#stores-were-started-from-stale-data)",
+	"seqctl restore":         "[Backups](../operate/backups.md#back-up-and-merge)",
 	"seqctl set move":        "[Scaling](../operate/scaling.md#migrate-keys-between-sets)",
 	"seqctl user add":        "[`--env`](../use/languages.md#connect-to-a-cluster)",
 	"seqctl user rotate":     "[Rotate a token](../operate/security.md#rotate-a-token)",
 	"seqctl space set": "[switches](../start/concepts.md#switch-a-space), " +
 		"[jumps](../operate/scaling.md#limit-jumps) and [workers](../use/ids.md#several-clusters)",
-	"seqsvr recover": "[Recovery](../operate/recovery.md#recover-lost-data). It takes the settings of `seqsvr run`",
+	"storesvr recover": "[Recovery](../operate/recovery.md#with-separate-tiers). It takes the settings of `storesvr`",
+	"seqsvr recover":   "[Recovery](../operate/recovery.md#recover-lost-data). It takes the settings of `seqsvr run`",
 }
 
 // cutExplanation replaces the paragraphs that the manual has too by a reference.

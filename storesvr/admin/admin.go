@@ -59,9 +59,6 @@ type Config struct {
 	Guard *access.Guard
 	// Certs are the node's certificates, for the status report. It is nil without TLS.
 	Certs *certs.Own
-	// InitialAdmin names the administrator created at bootstrap. Restoring a backup replaces this
-	// user with the backup's users.
-	InitialAdmin string
 	// Spaces are the spaces that the store's configuration declares.
 	Spaces []terms.Space
 }

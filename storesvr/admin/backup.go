@@ -38,7 +38,7 @@ func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err
 	}
 	if _, open := t.group.Coverage(false); !open && !q.GetTransient() {
 		refusal = status.Invalid("the Set is closed, so its counters may be missing or stale: " +
-			"restore or reopen it first")
+			"recover or reopen it first")
 		return s.Send(&seqpb.BackupChunk{Refusal: refusal})
 	}
 	w := bufio.NewWriterSize(chunkWriter{s}, backupChunk)

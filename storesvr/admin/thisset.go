@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -17,17 +16,6 @@ import (
 )
 
 type thisSet struct{ *node }
-
-// CloseSet stops the Set until it is reopened. Repeating it is harmless.
-func (t thisSet) CloseSet(ctx context.Context, q *seqpb.CloseSetRequest) (rep *seqpb.CloseSetReply, err error) {
-	rep = &seqpb.CloseSetReply{}
-	defer t.audit(ctx, "close set", q.Reason, &rep.Refusal, &err)
-	if _, err := t.leader.Decree(ctx, state.Close{Reason: cmp.Or(q.Reason, "an operator closed it")}); err != nil {
-		return rep, err
-	}
-	t.log.Warn("set closed by an operator", zap.String("reason", q.Reason))
-	return rep, nil
-}
 
 // ReopenSet puts a closed Set back in service, after adding a safety margin to every counter.
 func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep *seqpb.ReopenSetReply, err error) {
@@ -46,18 +34,20 @@ func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep 
 	}
 	var closed string
 	var most time.Duration
-	if err := t.group.Read(func(st *state.State) { closed, most = st.Meta.Closed, st.Meta.LeaseMax }); err != nil {
+	var isFirst bool
+	if err := t.group.Read(func(st *state.State) { closed, most, isFirst = st.Closed, st.LeaseMax, st.Directory != nil }); err != nil {
 		return rep, err
 	}
-	if closed == "" {
+	switch {
+	case closed == "":
 		return rep, status.Invalidf("set %s is open: there is nothing to reopen", t.cfg.Set)
-	}
-	if status.HasStaleRanges(closed) {
+	case status.HasStaleRanges(closed):
 		return rep, status.Invalidf("set %s stays closed, because %s: %s", t.cfg.Set, closed, status.StaleRangesRemedy)
-	}
-	// Restore the users early, so that they reach every node before the Set returns to service.
-	if rep.UsersRestored, err = t.restoreUsers(ctx, q.Details); err != nil {
-		return rep, err
+	case status.AwaitsRestore(closed) && !isFirst:
+		// Its routes have started their versions again in the same cluster, so nodes and clients would ignore them.
+		return rep, status.Invalidf("set %s has lost its data, so it stays closed: %s", t.cfg.Set, status.RecoverRemedy)
+	case len(q.Details.GetUsers()) > 0: // Opening the Set without those users would turn logins off.
+		return rep, status.Invalidf("set %s stays closed, because a restore cannot open it: %s", t.cfg.Set, status.RecoverRemedy)
 	}
 	// Wait one lease duration plus the safety margin, so that all old leases expire. No new leases
 	// are granted while the Set is out of service.

@@ -93,6 +93,8 @@ type Counter struct {
 	Key   terms.Key
 	// Most is the highest number that may have been issued for the key.
 	Most terms.Seq
+	// Bound is like Most, without a restore margin that the key has yet to get.
+	Bound terms.Seq
 	// Reserved is true if the key had a reserved range from which it could still issue numbers.
 	Reserved bool
 }
@@ -206,7 +208,7 @@ func (r *reader) Record(k terms.Key, rec state.Record, gaps []state.Gap) error {
 	most := r.meta.MostIssuedIn(k.Space, rec)
 	// A margin that is still to be added shows that the key has not been used since the last restore.
 	reserved := rec.Bound > rec.Floor && most == rec.Bound
-	r.failed = r.each(Counter{Space: sp, Key: k, Most: most, Reserved: reserved}, rec.Floor, gaps)
+	r.failed = r.each(Counter{Space: sp, Key: k, Most: most, Bound: rec.Bound, Reserved: reserved}, rec.Floor, gaps)
 	return r.failed
 }
 

@@ -14,8 +14,8 @@ func TestOutOfServiceErrorSuggestsReopeningOnlyIfSetHasData(t *testing.T) {
 		"an operator closed it":                              true,
 	} {
 		text := closedText(reason)
-		if !strings.Contains(text, "seqsvr recover") || !strings.Contains(text, "--counters") || strings.Contains(text, "seqctl reopen") != reopen {
-			t.Errorf("%q: want seqsvr recover with --counters, and seqctl reopen: %v", text, reopen)
+		if !strings.Contains(text, status.RecoveryRunbook) || !strings.Contains(text, "--counters") || strings.Contains(text, "seqctl reopen") != reopen {
+			t.Errorf("%q: want a recovery with --counters, and seqctl reopen: %v", text, reopen)
 		}
 	}
 }

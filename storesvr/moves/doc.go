@@ -15,7 +15,7 @@
 //     is committed (start.go). A target that comes back cannot serve that chunk, because no Set map
 //     ever assigns it the range. It learns of the abort from the directory, and discards the chunk.
 //     Chunks committed earlier stay with the target, even if they are lost with it.
-//   - A migration ends after either Set has lost its data and was restored (restored.go).
+//   - A migration ends after either Set has lost its data and was recovered (restored.go).
 //
 // Start reading at moves.go, then driver.go. Other Sets call into service.go. Package
 // storesvr/state defines the effect of each command, and package sets implements the directory.

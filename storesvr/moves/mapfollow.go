@@ -96,7 +96,7 @@ func (d *driver) askDirectory(q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply,
 // repeats, but only while it still holds the first report.
 const recoveryNewsFor = 7 * 24 * time.Hour
 
-// reportRecovery sends the directory the events that seqsvr recover left in this Set's state.
+// reportRecovery sends the directory the events that a recovery left in this Set's state.
 func (d *driver) reportRecovery() error {
 	var events []state.Event
 	if err := d.svc.group.Read(func(st *state.State) { events = slices.Clone(st.Events.List) }); err != nil {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -11,8 +12,8 @@ import (
 // A Set that loses its data also forgets the chunks that it was migrating. This file ends those chunks.
 
 // confirmForgotten replaces the refusal of an Activate or a Drop in a Set that has no record of the
-// chunk. A Set that replaces a lost one takes its ranges from the directory, so they already show the
-// commit, and the restore has supplied the counters. Nothing is then left to do.
+// chunk. A recovered Set takes its ranges from the directory, so they already show the
+// commit, and the recovery has supplied the counters. Nothing is then left to do.
 //
 // A closed Set confirms nothing. Its old disks may yet return, and would need the directory's decision,
 // which is forgotten once both Sets have confirmed it.
@@ -23,10 +24,10 @@ func (svc *Service) confirmForgotten(c state.Command, refusal state.Reply) state
 		switch {
 		case !forgotten:
 		case st.Closed != "":
-			outcome.Detail = "the Set has lost its data: the migration continues once it is restored"
+			outcome.Detail = "the Set has lost its data: the migration continues once it is recovered"
 		case !slices.Equal(st.Ranges, sets.Normal(p.Map.Owned(st.Genesis.Set))):
 			outcome.Detail = "the Set has lost its data, and its ranges differ from the directory's: " +
-				`if this lasts, follow "A Set is lost" in docs/operate/recovery-exceptions.md`
+				"if this lasts, " + status.StaleRangesRemedy
 		default:
 			outcome = state.Reply{}
 		}

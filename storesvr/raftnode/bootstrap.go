@@ -48,11 +48,11 @@ const (
 )
 
 // BootstrapMode reports whether a newly bootstrapped Set must stay out of service until it is
-// restored from a backup. A request from one initial member is enough, because the others may
+// recovered or reopened. A request from one initial member is enough, because the others may
 // wrongly take the Set for a new one. If this node cannot tell yet, whyUnknown says why, and the
 // node must not bootstrap the Set.
 func (g *Group) BootstrapMode() (closed bool, whyUnknown string) {
-	if g.cfg.FoundClosed || g.host.peerWantsClosed.Load() {
+	if g.host.peerWantsClosed.Load() {
 		return true, ""
 	}
 	if g.cfg.LostData == nil {
@@ -124,7 +124,7 @@ func (h *host) awaitBootstrap() {
 		if round >= pollsBeforeWarning && why != told {
 			told = why
 			h.log.Warn("the Set is not bootstrapped from this empty directory", zap.String("why", why),
-				zap.String("remedy", "if no leader is elected because most of the stores lost their disks: put the last disks back, or follow "+status.QuorumRunbook))
+				zap.String("remedy", "if no leader is elected because most of the stores lost their disks: put the last disks back, or follow "+status.RecoveryRunbook))
 		}
 		if !h.pause(bootstrapPollInterval) {
 			return
@@ -161,7 +161,7 @@ func (h *host) pollInitialMember(s raft.Server, own []string) string {
 	p, err := h.handshake(s)
 	switch {
 	case err != nil:
-		return fmt.Sprintf("%s has not confirmed that it is also empty (%v): start it or, if it is gone for good, use seqsvr recover", s.ID, err)
+		return fmt.Sprintf("%s has not confirmed that it is also empty (%v): start it or, if it is gone for good, follow %s", s.ID, err, status.RecoveryRunbook)
 	case p.Unborn && !slices.Equal(p.InitialMembers, own):
 		return fmt.Sprintf("%s would bootstrap it with %v, this node with %v: give both the same peers and bootstrap", s.ID, p.InitialMembers, own)
 	}

@@ -49,12 +49,9 @@ type Config struct {
 	// PeersAreAll declares that Peers lists every member that the Set has ever had. The node can
 	// then bootstrap without first waiting to hear from unlisted members.
 	PeersAreAll bool
-	// FoundClosed requests that a new Set serve nothing until it is restored or reopened. It takes
-	// effect even if another store bootstraps the Set.
-	FoundClosed bool
-	// LostData, if not nil, reports whether an empty Set may have issued numbers before, which has the
-	// effect of FoundClosed. While that is unknown, whyUnknown says why, and this node bootstraps nothing.
-	// It must not block.
+	// LostData, if not nil, reports whether an empty Set may have issued numbers before. The Set then starts closed,
+	// even if another store bootstraps it. While that is unknown, whyUnknown says why, and this node bootstraps
+	// nothing. It must not block.
 	LostData func() (lost bool, whyUnknown string)
 	// Timeout is how long a follower waits to hear from the leader before it starts an election.
 	Timeout time.Duration

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -40,6 +41,8 @@ type host struct {
 	// verified is set by MarkVerified, on this node or on a peer. markedVerified is closed in the first case.
 	verified       atomic.Bool
 	markedVerified chan struct{}
+	// superseded is set once a member's address has answered for a recovery of the Set that this node has missed.
+	superseded atomic.Bool
 	// requestsMax maps the ID of each peer to the Preamble.RequestsMax that it last sent.
 	requestsMax sync.Map
 }
@@ -71,6 +74,9 @@ func (h *host) initialMembers() (texts []string) {
 	}
 	return texts
 }
+
+// Superseded reports whether a member has recovered the Set without this node.
+func (g *Group) Superseded() bool { return g.host.superseded.Load() }
 
 // NodeAt returns the ID of the member with the given Raft address, or "".
 func (h *host) NodeAt(addr string) string { return h.nodeAt(raft.ServerAddress(addr)) }
@@ -106,6 +112,9 @@ func (h *host) Meet(in raftnet.Preamble) error {
 	}
 	switch {
 	case in.Refused != "":
+		if status.Supersedes(in.BootstrapID, own.BootstrapID) {
+			h.superseded.Store(true)
+		}
 		return fmt.Errorf("it says: %s", in.Refused)
 	case err != nil:
 		return err

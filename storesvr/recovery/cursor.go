@@ -19,7 +19,9 @@ type counter struct {
 	// issued is the last number that is known to be issued or in a gap. most is the highest that may
 	// have been issued.
 	issued, most terms.Seq
-	gaps         []state.Gap
+	// bound is the end of the key's reserved range, or issued if it has none.
+	bound terms.Seq
+	gaps  []state.Gap
 	// open is true if the key may have issued more than its copy knows. reserved is true if it could still do so
 	// when the copy was made, without a write to the stores.
 	open, reserved bool
@@ -65,7 +67,7 @@ func newCursor(ctx context.Context, c *Copy, share *Share, into []terms.Space) *
 				}
 				if key, err := Locate(into, n); err != nil || key.Position() != n.Key.Position() {
 					share.Skipped = true
-				} else if !yield(counter{key: key, issued: issued, most: n.Most, gaps: gaps, open: n.Most > issued, reserved: n.Reserved}) {
+				} else if !yield(counter{key: key, issued: issued, most: n.Most, bound: n.Bound, gaps: gaps, open: n.Most > issued, reserved: n.Reserved}) {
 					return errStopped
 				}
 				return nil
@@ -90,6 +92,9 @@ func (c *cursor) advance() error {
 }
 
 func (c *Copy) each(ctx context.Context, visit func(backup.Counter, terms.Seq, []state.Gap) error) error {
+	if c.isEmpty() {
+		return nil
+	}
 	r, err := c.Open(ctx)
 	if err != nil {
 		return fmt.Errorf("read %s again: %w", c.Name, err)

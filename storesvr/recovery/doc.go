@@ -1,4 +1,4 @@
-// Package recovery decides what seqctl verify, seqctl restore and seqsvr recover load. It also has
+// Package recovery decides what seqctl verify, seqctl restore and recover load. It also has
 // their restore margin and their journal of earlier restores, and it rebuilds a store's directory.
 //
 // [Decide] is a pure function. It takes the heads of all visible copies and a [Request], and returns a
@@ -19,12 +19,15 @@
 //
 // # Targets
 //
-// A verification has no target, so it makes a plan for each cluster name in a folder, and fails if any of them
-// fails. A folder with a backup of the first Set must cover all Sets. Any other folder can restore only its own
-// Sets, into their running cluster, so the verification checks those and warns that the others are missing.
+// A recovery has one Set as its target. It asks the other Sets who owns the keys; see ownership.go. If the Set has no
+// copy at all, an [EmptyCopy] stands in for it.
 //
-// While another Set is closed, a restore leaves an open Set as it is, unless a backup shows that the open Set may
-// have lost numbers. To change an open Set, it needs --close or --merge.
+// A restore merges copies into a cluster that serves. It leaves a Set as it is if the operator has named no backup of
+// its keys, and the Set is ahead of the nearby ones.
+//
+// A verification has no target, so it makes a plan for each cluster name in a folder, and fails if any of them
+// fails. A folder with a backup of the first Set must cover all Sets. Any other folder can recover only its own
+// Sets, so the verification checks those and warns that the others are missing.
 //
 // The clocks may be wrong by 10 s. A backup that is dated within 10 s after a restore into an open cluster is
 // therefore treated as if it predated that restore, and a later restore of it can add that margin again.
@@ -35,33 +38,29 @@
 // store is the time since the last entry in its Raft log. The peak rate is that of the busiest key over 10 s, and halves
 // every three days. In an ordinary space, a key counts with the steps that it reserves. Many quiet keys do not add up.
 //
-// A cluster remembers the margins of all restores and reopens that opened a closed Set, and seqctl restore adds their
-// sum to its own. With a margin of 10 million and a new backup each time, the first restore advances a key by 10 million,
-// the second by another 20 million, and the third by another 30 million. A restore keeps a key's earlier gaps, but
-// gives them the cause "advance".
+// A Set remembers the margins of all its recoveries and reopens, and neither adds one again that the data includes.
+// seqctl restore adds their sum to its own. It keeps a key's earlier gaps, but gives them the cause "advance".
 //
 // # Users and spaces
 //
-// A restore into a cluster that has bootstrapped closed adds the backup's users to those that the operator has added.
-// If initial_admin is the only user, the backup's users replace it. Stale stores get the backup's users if that list
-// is newer, and an open cluster keeps its own with --merge. A restore or recovery that would turn logins off needs
-// --allow-logins-off.
+// A recovery has the users of its base, and needs --allow-logins-off if that would turn logins off. A restore leaves the
+// cluster's users alone.
 //
 // A restore adds missing spaces in their original order. If the target has its spaces in another order, the restore
-// refuses until redis_databases keeps the Redis database numbers.
+// refuses until a mapping keeps the Redis database numbers.
 //
 // A space that is dropped in a backup stays dropped, unless it shows signs of life:
 //
 //   - If a later backup has the space, or a running Set has seen it come back, the plan keeps the space if it takes
 //     its settings from there. Otherwise it refuses, and names the backups to exclude.
 //   - If a restore or recovery has brought the space back in the target, the plan keeps it.
-//   - If the space has keys in an open Set of the target, the plan refuses. With another cluster's backup and
-//     without --close, it keeps the space instead, which gets none of the dropped counters.
+//   - If the space has keys in the target of a restore, the plan refuses. With another cluster's backup, it keeps the
+//     space instead, which gets none of the dropped counters.
 //
 // # Files of counters
 //
-// The rows of a file are sorted in a temporary file of about 30 bytes per row. A recovery puts it in the data
-// directory, and a restore in TMPDIR. A file that is empty, is a pipe, lacks its final line break or has an invalid
+// The rows of a file are sorted in a temporary file of about 30 bytes per row, in the data
+// directory. A file that is empty, is a pipe, lacks its final line break or has an invalid
 // row is refused.
 //
 // A [Table] replaces the margin of one space. Its file must not be older than the data, or than a restore of the
@@ -71,7 +70,7 @@
 // the same backup relies on that margin.
 //
 // In an ordinary space, a backup does not show how much of a reserved range a key has used. A key with
-// a reserved range therefore counts as absent if the file lacks it. Once the space has continued from a file, such
+// a reserved range therefore continues above it, and counts as absent if the file lacks it. Once the space has continued from a file, such
 // a key also counts as behind if the data is later than the file at all. If only backups are left, every key in
 // them then counts as behind.
 //

@@ -24,7 +24,7 @@ func (p *Plan) setsToCover(all []string, ofCluster []*Copy) []string {
 	if !p.request.FirstSetMayRun || slices.ContainsFunc(ofCluster, func(c *Copy) bool { return c.Meta.Directory != nil }) {
 		return all
 	}
-	p.note("warning: there is no backup of the first Set here, so these can restore only their own Sets, into the "+
+	p.note("warning: there is no backup of the first Set here, so these can recover only their own Sets, in the "+
 		"running %s: verify the backups of its other Sets too", ofCluster[0].Whose())
 	return slices.DeleteFunc(slices.Clone(all), func(set string) bool {
 		return first(ofCluster, func(c *Copy) bool { return c.Set == set }) == nil

@@ -67,7 +67,7 @@ func (p *Plan) identify(all []*Copy) (anchor *Copy, err error) {
 	known := lineage(filter(newestFirst(all), func(c *Copy) bool { return c.Meta != nil }))
 	named := filter(all, func(c *Copy) bool { return c.Origin == Named })
 	for _, c := range named {
-		if g := &c.Meta.Genesis; q.Recover != "" && (g.Cluster != q.Cluster || g.Set != q.Recover) {
+		if g := &c.Meta.Genesis; q.Recover != "" && (g.Cluster != q.Cluster || g.Set != q.Recover && !q.LacksBackup()) {
 			err := fmt.Errorf("%s is from Set %s of cluster %s, but this node is configured for Set %s of %s",
 				c.Name, g.Set, g.Cluster, q.Recover, q.Cluster)
 			if g.Cluster == q.Cluster {
@@ -117,9 +117,7 @@ func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
 	}
 	fitting := known.current(filter(offered, func(c *Copy) bool { return q.Cluster == "" || c.Meta.Genesis.Cluster == q.Cluster }))
 	own := lineage(offered).newest(q.ClusterID)
-	// A cluster that has lost only part of its data needs its own backups.
-	needsOwn := q.ClusterID != "" && slices.ContainsFunc(q.Sets, func(s TargetSet) bool { return s.Lost })
-	rivals := filter(fitting, func(c *Copy) bool { return own != nil && !needsOwn && known.mayBeMeant(c.ID(), own.ID()) })
+	rivals := filter(fitting, func(c *Copy) bool { return own != nil && known.mayBeMeant(c.ID(), own.ID()) })
 	problem := "the folder has no backup of this cluster, " + q.Cluster
 	switch {
 	case len(rivals) > 0:
@@ -129,7 +127,7 @@ func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
 	case own != nil:
 		other := first(offered, func(c *Copy) bool { return c.Origin == InFolder })
 		return nil, fmt.Errorf("%s, but one of %s: nothing was changed: name another folder, or none", problem, other.Whose())
-	case len(fitting) == 1 && !needsOwn:
+	case len(fitting) == 1:
 		return fitting[0], nil
 	case len(fitting) > 1:
 		problem = "the folder has backups of several clusters"
@@ -141,7 +139,9 @@ func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
 	var choices []string
 	var advised []*Copy
 	for _, cluster := range fitting {
-		if c := first(offered, func(c *Copy) bool { return c.ID() == cluster.ID() && p.canBeBase(c) }); c != nil {
+		if c := first(offered, func(c *Copy) bool {
+			return c.ID() == cluster.ID() && (p.canBeBase(c) || c.Err == nil && q.LacksBackup())
+		}); c != nil {
 			advised = append(advised, c)
 			name := shell.Quote(c.Name)
 			if c.Origin == OwnData {
@@ -150,10 +150,14 @@ func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
 			choices = append(choices, fmt.Sprintf("%s for %s, as of %s", name, c.Whose(), c.Made.Format(time.RFC3339)))
 		}
 	}
-	if advised == nil {
-		return nil, fmt.Errorf("%s, but %w", problem, errNoBackup)
+	orWithout := ""
+	if q.Recover != "" && len(advised) < len(fitting) {
+		orWithout = fmt.Sprintf("; if your cluster has no backup of Set %s, follow %s", q.Recover, status.NoBackupRunbook)
 	}
-	return nil, &adviceError{fmt.Errorf("%s: nothing was changed: in place of the folder, name %s", problem, strings.Join(choices, "; or ")), advised}
+	if advised == nil {
+		return nil, fmt.Errorf("%s, but %w%s", problem, errNoBackup, orWithout)
+	}
+	return nil, &adviceError{fmt.Errorf("%s: nothing was changed: in place of the folder, name %s%s", problem, strings.Join(choices, "; or "), orWithout), advised}
 }
 
 // namesOnlyOthers reports whether the operator has named a folder whose backups are all from clusters of
@@ -166,26 +170,7 @@ func (p *Plan) namesOnlyOthers(known lineage) bool {
 	return len(inFolder) > 0 && !slices.ContainsFunc(inFolder, related)
 }
 
-// checkIgnored refuses to open a Set with the backups of one cluster while it ignores those of the Set's
-// own cluster name. The wrong file was probably named, and the Set would repeat its numbers.
-func (p *Plan) checkIgnored(all []*Copy, anchor *Copy) error {
-	q := &p.request
-	ignored := filter(newestFirst(all), func(c *Copy) bool {
-		return !p.concerns(c, anchor) && c.Meta.Genesis.Cluster == q.Cluster && !status.AwaitsRestore(c.Meta.Closed)
-	})
-	if len(ignored) == 0 || !q.opensASet() {
-		return nil
-	}
-	var flags []string
-	for _, c := range ignored {
-		flags = append(flags, Flag(c.Name))
-	}
-	return fmt.Errorf("%s is from %s, but this cluster is named %s, and has backups next to it: nothing was changed: name %s instead, for %s; "+
-		"if this cluster is to continue the other one and give up its own counters, repeat the command with %s",
-		anchor.Name, anchor.Whose(), q.Cluster, shell.Quote(ignored[0].Name), ignored[0].Whose(), strings.Join(flags, " "))
-}
-
-// checkVersion refuses to recover data that this binary could not run. A restore replays only what it knows.
+// checkVersion refuses to recover data that this binary could not run. A merge replays only what it knows.
 func (p *Plan) checkVersion() error {
 	version := p.Base.Meta.ClusterVersion()
 	if version <= state.MaxVersion {
@@ -193,10 +178,11 @@ func (p *Plan) checkVersion() error {
 	}
 	problem := fmt.Sprintf("%s has cluster version %d, but this release supports only %d", p.Base.Name, version, state.MaxVersion)
 	if p.request.Recover == "" {
-		p.note("warning: %s: a restore leaves out the newer settings, and seqsvr recover refuses it", problem)
+		p.note("warning: %s: a merge leaves out the newer settings, and a recovery refuses it", problem)
 		return nil
 	}
-	return fmt.Errorf("%s: nothing was changed: use the newer release; to roll back, start the nodes on empty directories with found_closed, and run seqctl restore", problem)
+	return fmt.Errorf("%s: nothing was changed: use the newer release; to roll back, recover from a backup that predates the upgrade, "+
+		"in a folder of its own, and then add the newer one with seqctl restore --merge", problem)
 }
 
 // LosesLogins returns a copy that has users although the plan's settings have none, or nil. Older backups of
@@ -217,15 +203,22 @@ func (p *Plan) concerns(c, anchor *Copy) bool {
 	return c.Meta == nil || p.Owns(c) || c.Meta.Genesis.Cluster == anchor.Meta.Genesis.Cluster
 }
 
+// canBeBase passes over a Set that was bootstrapped empty in a recovery. That Set has started its versions again, and its
+// AllocSvrs know the bootstrap ID of the lost one.
 func (p *Plan) canBeBase(c *Copy) bool {
-	return c.Err == nil && (p.request.Recover == "" || c.Set == p.request.Recover)
+	return c.Err == nil && (p.request.Recover == "" || c.Set == p.request.Recover && !status.AwaitsRestore(c.Meta.Closed))
 }
 
 // chooseBase takes the settings from the most current copy of the anchor's cluster.
 func (p *Plan) chooseBase(anchor *Copy) error {
 	candidates := filter(p.Visible, func(c *Copy) bool { return c.ID() == anchor.ID() && p.canBeBase(c) })
+	if len(candidates) == 0 && p.request.LacksBackup() && anchor.Err == nil {
+		candidates = []*Copy{EmptyCopy(anchor.Meta, p.request.Recover, p.request.Sections)}
+		p.Visible = append(p.Visible, candidates[0])
+	}
 	if len(candidates) == 0 {
-		return fmt.Errorf("%s has no usable backup of Set %s here: nothing was changed: name a file of that Set", anchor.Whose(), cmp.Or(p.request.Recover, anchor.Set))
+		return fmt.Errorf("%s has no usable backup of Set %s here: nothing was changed: name a file of that Set; if there is none, follow %s",
+			anchor.Whose(), cmp.Or(p.request.Recover, anchor.Set), status.NoBackupRunbook)
 	}
 	if p.request.Recover == "" {
 		p.Base = slices.MaxFunc(candidates, func(a, b *Copy) int {

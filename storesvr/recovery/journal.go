@@ -11,6 +11,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
+// UnrecordedAdvice names the remedy for an earlier recovery or reopening that neither the data nor the journal has.
+const UnrecordedAdvice = `"Repeated recoveries" in docs/operate/recovery.md`
+
 // JournalEntry is the journal's record of one restore from a backup.
 type JournalEntry struct {
 	TimeMS int64 `json:"time_ms"`
@@ -50,7 +53,7 @@ func ReadJournal(backups []string) (j Journal, err error) {
 		entries, err := readEntries(path)
 		if err != nil {
 			return j, fmt.Errorf("read the restore journal %s: %w: nothing was advanced: repair it; "+
-				"or move it aside, and before writers return, run seqctl restore --close once more for each earlier restore", path, err)
+				"or move it aside, and follow %s", path, err, UnrecordedAdvice)
 		}
 		for _, e := range entries {
 			j.Put(e)

@@ -34,7 +34,7 @@ type Merged struct {
 }
 
 // Merge writes a snapshot that has each key's maximum over all copies, and the settings of the first.
-// Keys outside the first copy's ranges belong to other Sets, and are not merged. It needs constant
+// Keys outside the first copy's ranges belong to other Sets, and are left out. It needs constant
 // memory.
 //
 // A key's gaps are those of the copy that has issued the most. The numbers from there to the maximum
@@ -110,7 +110,7 @@ func (m *merger) mergeMeta(settings *state.Meta, all []*Copy) {
 		meta.Untouched = max(meta.Untouched, c.withMissed(c.Untouched))
 		meta.Margins = max(meta.Margins, c.withMissed(c.Meta.Margins))
 		meta.Recovery.Restores = slices.Concat(meta.Recovery.Restores, c.Meta.Recovery.Restores)
-		if c.Progress().Related(all[0].Progress()) {
+		if c.Set == all[0].Set && (c.ID() == all[0].ID() || c.Progress().Related(all[0].Progress())) {
 			m.raiseVersionsTo(c)
 		}
 	}
@@ -199,13 +199,10 @@ func (m *merger) final(key terms.Key) (n counter, ok bool, err error) {
 
 // maximum merges the counters of the key at which some cursors stand.
 func (m *merger) maximum(key terms.Key) (n counter, ok bool) {
-	cursors := m.cursors
 	if !m.Meta.Owns(key) {
-		if cursors[0].owns(key) { // It has migrated since.
-			return n, false
-		}
-		cursors = cursors[:1]
+		return n, false
 	}
+	cursors := m.cursors
 	var leader *cursor
 	for _, c := range cursors {
 		if c.has(key) && (leader == nil || c.at.issued > leader.at.issued) {

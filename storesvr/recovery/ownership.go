@@ -10,7 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// The first Set's data may not know who owns which keys, but the other Sets do. A Set's ranges change only
+// A Set's data may not know who owns which keys. A further Set takes its ranges from the directory.
+//
+// The first Set has lost the directory, so it asks the other Sets. A Set's ranges change only
 // together with the map that commits the change, and not at all while the directory is down. The newest map
 // that any Set has therefore includes every commit on which a surviving Set has acted.
 //
@@ -21,9 +23,9 @@ import (
 // versionJump is a step in the map's version that only a recovery explains.
 const versionJump = 1 << 19
 
-// Ownership is the assignment of keys with which the first Set is recovered.
+// Ownership is the assignment of keys with which a Set is recovered.
 type Ownership struct {
-	// Meta is the first Set's, with the current map and ranges, and with no migration in progress.
+	// Meta is the Set's own, with the current map and ranges, and with no migration in progress.
 	Meta *state.Meta
 	// Pending has the commits that each surviving Set has yet to apply. They must be delivered before the
 	// recovery, which forgets them. They are also correct if no recovery follows.
@@ -68,9 +70,19 @@ func LastMigration(m *state.Meta) sets.MoveID {
 	return last
 }
 
-// Reconcile compares the first Set's data with the present state of the other Sets. It returns nil if they
-// show no migration that the data has missed.
-func Reconcile(own *state.Meta, survivors []*state.Meta) (*Ownership, error) {
+var errStaleDirectory = errors.New("the first Set has an older Set map")
+
+// silentError reports that a Set which must say who owns the keys has no leader.
+type silentError struct{ set string }
+
+func (e *silentError) Error() string { return "no leader of Set " + e.set + " answers" }
+
+// Reconcile compares a Set's data with the present state of the other Sets. It returns nil if they show no migration
+// that the data has missed. The first Set does not wait for the lost Sets, which serve nothing until they are recovered too.
+func Reconcile(own *state.Meta, survivors []*state.Meta, lost []string) (*Ownership, error) {
+	if own.Directory == nil {
+		return followDirectory(own, survivors)
+	}
 	missed := func(s *state.Meta) bool {
 		newerMap := s.Published.Map.Version > own.Published.Map.Version
 		laterMigration := newerMap && LastMigration(s) > LastMigration(own)
@@ -87,25 +99,68 @@ func Reconcile(own *state.Meta, survivors []*state.Meta) (*Ownership, error) {
 		return nil, nil
 	}
 	for _, name := range slices.Concat(current.Map.Sets, sealedTargets(survivors)) {
-		answers := slices.ContainsFunc(survivors, func(s *state.Meta) bool { return s.Genesis.Set == name })
-		if !answers && name != own.Genesis.Set {
-			return nil, fmt.Errorf("no leader of Set %s answers", name)
+		if name != own.Genesis.Set && !answers(survivors, name) && !slices.Contains(lost, name) {
+			return nil, &silentError{name}
 		}
 	}
 	o := &Ownership{Meta: withMap(own, current), Pending: map[string][]state.Command{}}
 	if len(o.Meta.Spaces()) < len(own.Spaces()) {
-		return nil, errors.New("the other Sets do not know all its spaces")
+		return nil, errors.New("the other Sets do not know all its spaces: stop them, pass --exclude with the name of each, and recover them afterwards")
 	}
 	for _, s := range survivors {
 		commits, ranges := pendingCommits(s, current)
 		if !assigns(current, s.Genesis.Set, ranges) {
-			return nil, fmt.Errorf("the keys of Set %s differ from the newest Set map", s.Genesis.Set)
+			return nil, fmt.Errorf("the keys of Set %s differ from the newest Set map: stop that Set, pass %s, and recover it afterwards",
+				s.Genesis.Set, Flag(s.Genesis.Set))
 		}
 		o.Pending[s.Genesis.Set] = commits
 		o.Meta.Directory.LastMove = max(o.Meta.Directory.LastMove, LastMigration(s))
 	}
 	o.Unserved, o.MaybeServed = undecidedChunks(survivors, current)
 	return o, nil
+}
+
+func answers(survivors []*state.Meta, set string) bool {
+	return slices.ContainsFunc(survivors, func(s *state.Meta) bool { return s.Genesis.Set == set })
+}
+
+// openDirectory returns the first Set, or nil. One that is closed may have a stale map, so it does not count.
+func openDirectory(survivors []*state.Meta) *state.Meta {
+	if i := slices.IndexFunc(survivors, func(s *state.Meta) bool { return s.Directory != nil && s.Closed == "" }); i >= 0 {
+		return survivors[i]
+	}
+	return nil
+}
+
+// followDirectory is Reconcile for a further Set. The Set forgets its chunks, and a running migration continues: the
+// directory repeats an undecided chunk, and the Set confirms a committed one (see confirmForgotten in package moves).
+func followDirectory(own *state.Meta, survivors []*state.Meta) (*Ownership, error) {
+	set, first := own.Genesis.Set, openDirectory(survivors)
+	// Further chunks may have followed the one in a record.
+	hasChunks := len(own.In)+len(own.Out) > 0
+	if first == nil {
+		if hasChunks || !assigns(newestMap(own, survivors), set, own.Ranges) {
+			return nil, &silentError{own.Published.Home}
+		}
+		return nil, nil
+	}
+	if own.Published.Map.Version > first.Published.Map.Version {
+		return nil, errStaleDirectory
+	}
+	if !hasChunks && LastMigration(first) <= LastMigration(own) && assigns(first.Published, set, own.Ranges) {
+		return nil, nil
+	}
+	for space := range ownedBy(own) {
+		if _, known := spaceNamed(first.Spaces(), space); !known {
+			return nil, fmt.Errorf("the first Set has lost space %s: add it with seqctl space add", space)
+		}
+	}
+	m := own.Clone()
+	m.Published, m.Genesis.Spaces, m.Version = first.Published, first.Genesis.Spaces, max(m.Version, first.Version)
+	m.Ranges, m.MovesEnded = sets.Normal(first.Published.Map.Owned(set)), first.Directory.EndedThrough()
+	clear(m.In)
+	clear(m.Out)
+	return &Ownership{Meta: &m}, nil
 }
 
 // sealedTargets returns the Sets that may already serve a sealed chunk. They can be newer than any survivor's map.

@@ -102,6 +102,7 @@ func (p *Rebuild) advance(st *state.State) error {
 	st.Closed = "" // otherwise the Close command below could be ignored
 	// The reopenings below need the rules of this release, and no other replica has applied older ones.
 	st.Version = max(st.Version, state.MinVersion)
+	raiseVersionsToClock(&st.Meta, time.Now())
 	for _, r := range p.Reopens {
 		reopen := state.Reopen{Margin: r.Margin, Restores: &[]int64{r.TimeMS}}
 		if len(r.Exempt) > 0 {
@@ -123,6 +124,23 @@ func (p *Rebuild) advance(st *state.State) error {
 	st.Events.Total++
 	st.Events.List = append(slices.Clone(st.Events.List), p.Event)
 	return state.Check(&state.State{Meta: st.Meta})
+}
+
+// raiseVersionsToClock passes the versions that nodes and clients have cached, because they would ignore lower ones.
+// The backup need not come near those, since each closing of the lost Set has skipped many. No Set counts as fast as the clock.
+func raiseVersionsToClock(m *state.Meta, now time.Time) {
+	micros, millis := uint64(now.UnixMicro()), uint64(now.UnixMilli())
+	m.RouteVersion, m.NextSession = max(m.RouteVersion, micros), max(m.NextSession, terms.SessionID(micros))
+	for i := range m.Sections {
+		m.Sections[i].Epoch = max(m.Sections[i].Epoch, terms.Epoch(millis))
+	}
+	if m.Directory != nil {
+		m.Directory.Map.Version = max(m.Directory.Map.Version, millis)
+		m.Published = m.Directory.Published
+		if m.Users.Version > 0 {
+			m.Users.Version = max(m.Users.Version, millis)
+		}
+	}
 }
 
 // startRaft writes the initial Raft snapshot, with this store as the only member. Stores that join

@@ -1,33 +1,106 @@
 package recovery
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/seqsvr/seqsvr/internal/brief"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// This file plans the recovery of a first Set whose data has missed a migration.
+// This file plans the recovery of a Set whose data has missed a migration.
 
 // reconcile takes the key ranges from the surviving Sets, if those of the base are out of date.
 func (p *Plan) reconcile() (err error) {
-	if p.Base.Meta.Directory == nil || p.request.Survivors == nil {
+	if p.request.Survivors == nil {
 		return nil
 	}
-	ofCluster := filter(p.Visible, func(c *Copy) bool { return c.ID() == p.Base.ID() })
-	p.survivors = p.request.Survivors(p.Base, ofCluster)
-	if p.Ownership, err = Reconcile(p.Base.Meta, p.survivors); err != nil {
-		return fmt.Errorf("%s predates the end of a migration, so the other Sets must say who owns the keys, but %w: "+
-			"nothing was changed: repeat the command when they run, or use newer data; if another Set has lost data too, "+
-			`follow "Rebuild a cluster of several Sets" in docs/operate/recovery-exceptions.md`, p.Base.Name, err)
+	own := p.Base.Meta
+	p.survivors = p.request.Survivors(p.Base, filter(p.Visible, func(c *Copy) bool { return c.ID() == p.Base.ID() }))
+	p.Ownership, err = Reconcile(own, p.survivors, p.request.Exclude)
+	if errors.Is(err, errStaleDirectory) {
+		return fmt.Errorf("%w than %s, so it was rolled back: nothing was changed: recover it first, with %s, as in %s",
+			err, p.Base.Name, Flag(p.Base.Set), status.SeveralSetsRunbook)
 	}
+	if silent, ok := errors.AsType[*silentError](err); ok {
+		err = fmt.Errorf("%w: %s", err, adviseSilent(own, silent.set))
+	}
+	if err != nil {
+		return fmt.Errorf("%s predates the end of a migration, so the other Sets must say who owns the keys: nothing was changed: %w", p.Base.Name, err)
+	}
+	if own.Directory == nil && openDirectory(p.survivors) != nil {
+		p.noteDirectory()
+		return nil
+	}
+	p.noteAssumptions()
 	if p.Ownership != nil {
 		p.noteOwnership()
 	}
 	return nil
 }
 
-// noteOwnership tells the operator what the recovery does to the other Sets.
+// adviseSilent words the next step if another Set must say who owns the keys, but does not answer.
+func adviseSilent(own *state.Meta, other string) string {
+	if own.Directory == nil {
+		return "start or recover the first Set, and repeat the command, as in " + status.SeveralSetsRunbook
+	}
+	return fmt.Sprintf("repeat the command when Set %s runs; if it has lost data too, keep it stopped, pass %s, and recover it afterwards, as in %s",
+		other, Flag(other), status.SeveralSetsRunbook)
+}
+
+// noteAssumptions names what the plan cannot know without an open directory.
+func (p *Plan) noteAssumptions() {
+	m := p.Settings()
+	if m.Directory != nil && p.Base.isEmpty() && len(p.Visible) == 1 {
+		p.note("warning: this makes a new cluster that owns all keys: if there are other Sets, pass a backup of one as --backup instead")
+	} else if m.Directory != nil {
+		p.note("assuming that the cluster has no Sets but %s; any other that owns keys closes this one when it makes contact",
+			brief.Names(m.Published.Map.Sets))
+	}
+	silent := slices.DeleteFunc(slices.Clone(m.Published.Map.Sets), func(set string) bool {
+		return set == m.Genesis.Set || answers(p.survivors, set)
+	})
+	if len(silent) > 0 {
+		p.note("assuming that no keys were moved since to or from the Sets that do not answer: %s", brief.Names(silent))
+	}
+}
+
+// noteDirectory tells the operator how the directory changes the keys of a further Set.
+func (p *Plan) noteDirectory() {
+	if gained := p.recoveredRanges().without(p.Base.Ranges()); len(gained) > 0 {
+		p.note("adding the keys that the directory has assigned to this Set since: %v", gained)
+	}
+	lost := p.Base.Ranges().without(RangesOf(p.Settings().Ranges, p.Settings().Spaces()))
+	if len(lost) == 0 {
+		return
+	}
+	p.note("leaving out the keys that the directory assigns to other Sets: %v", lost)
+	if own := p.Base.Meta; status.Recovered(own.Genesis.BootstrapID) || p.Settings().Published.Map.Version >= own.Published.Map.Version+versionJump {
+		p.note("warning: after an earlier recovery, those keys may be higher here than at their owners: " +
+			"add a backup of this data with seqctl restore --merge before the writers return")
+	}
+}
+
+// Members returns the addresses at which a copy or another Set places the stores of the Set that is recovered.
+func (p *Plan) Members() (addrs []string) {
+	known := slices.Clone(p.survivors)
+	for _, c := range filter(p.Visible, p.Owns) {
+		known = append(known, c.Meta)
+	}
+	for _, m := range known {
+		if m.Genesis.Set == p.Base.Set {
+			addrs = append(addrs, m.StoreAddresses()...)
+		}
+		info, _ := m.Published.Info(p.Base.Set)
+		addrs = append(addrs, info.Stores...)
+	}
+	return addrs
+}
+
+// noteOwnership tells the operator what the recovery of the first Set does to the other Sets.
 func (p *Plan) noteOwnership() {
 	p.note("taking the key ranges and spaces from the other Sets, because the data predates the end of a migration; " +
 		"an unfinished one is cancelled, so repeat its seqctl set balance or set move afterwards")

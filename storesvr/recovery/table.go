@@ -1,26 +1,24 @@
 package recovery
 
 import (
-	"context"
 	"iter"
 	"slices"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // Table has the last numbers of a space according to the application, which knows what it has stored.
 // In a merge, each key of the space becomes the greater of its number here and its last known number in the
-// copies. Reserved ranges and margins are left out, so the space must then be exempt from the margin.
+// copies. Margins are left out, so the space must then be exempt from the margin.
 type Table struct {
 	Space terms.Space
 	// Exported is when the table was written.
 	Exported time.Time
 	// Rows visits each key once, in key order.
 	Rows func(visit func(key terms.Key, last terms.Seq) error) error
-	// Findings are the result of the latest merge or comparison.
+	// Findings are the result of the latest merge.
 	Findings
 }
 
@@ -57,35 +55,17 @@ const (
 // up its first range. But only an allocation makes a key reserve one, so such a key has issued numbers.
 type Tally struct {
 	// New keys are only in the table, and Absent keys have issued numbers but are not in it.
-	New       uint64 `json:"new"`
-	Ahead     uint64 `json:"ahead"`
-	Unchanged uint64 `json:"unchanged"`
-	Behind    uint64 `json:"behind"`
-	Absent    uint64 `json:"absent"`
-	// Elsewhere counts the rows of Sets that are not restored.
-	Elsewhere uint64 `json:"elsewhere"`
+	New       uint64
+	Ahead     uint64
+	Unchanged uint64
+	Behind    uint64
+	Absent    uint64
+	// Elsewhere counts the rows of other Sets.
+	Elsewhere uint64
 	// Excess is the margin that a restore without the table would need to cover all its numbers. The key
 	// that needs it has the number ExcessAt.
-	Excess   terms.Seq `json:"-"`
-	ExcessAt terms.Seq `json:"-"`
-}
-
-// Compare sets the Tally of the keys for which restored returns true. If ahead is not nil, Compare calls it
-// for each of those keys whose counter the table advances.
-func (t *Table) Compare(
-	ctx context.Context, all []*Copy, restored func(terms.Key) bool, ahead func(terms.Key, terms.Seq) error,
-) error {
-	// The merge covers only this space, but all of it, whichever Sets the copies are from.
-	settings := all[0].Meta.Clone()
-	settings.Directory, settings.Users.Cutover = nil, nil
-	settings.Published.Spaces, settings.Ranges = []terms.Space{t.Space}, []sets.Range{sets.Whole(t.Space)}
-	m := newMerger(&settings, all)
-	defer m.stop()
-	if err := m.start(ctx, all, []*Table{t}); err != nil {
-		return err
-	}
-	m.tables[0].restored, m.tables[0].ahead = restored, ahead
-	return m.Each(func(terms.Key, state.Record, []state.Gap) error { return nil })
+	Excess   terms.Seq
+	ExcessAt terms.Seq
 }
 
 // isExempt reports whether the copy's last restore has continued a space from a file.
@@ -98,7 +78,6 @@ func (c *Copy) isExempt(name string) bool {
 type tableCursor struct {
 	*Table
 	restored func(terms.Key) bool
-	ahead    func(terms.Key, terms.Seq) error
 	// exempt has the copies in which the space has continued from a file.
 	exempt map[*Copy]bool
 	// hasOwnData is true if one of those is a data directory.
@@ -158,9 +137,6 @@ func (c *tableCursor) apply(n counter, known bool, copies []*cursor) (_ counter,
 	switch {
 	case listed && restored:
 		c.addRow(&n, copies)
-		if c.last > n.issued && c.ahead != nil {
-			err = c.ahead(n.key, c.last)
-		}
 		known = known || c.last > 0
 		n.issued = max(n.issued, c.last)
 	case listed:
@@ -169,11 +145,24 @@ func (c *tableCursor) apply(n counter, known bool, copies []*cursor) (_ counter,
 		c.Tally.Absent++
 		c.Absent = withExample(c.Absent, &n, 0, copies)
 	}
+	c.skipReserved(&n, copies)
 	n.most = n.issued
-	if listed && err == nil {
+	if listed {
 		err = c.advance()
 	}
 	return n, known, err
+}
+
+// skipReserved declares the rest of a key's reserved range as a gap. No copy shows how much of that range was used, so
+// nothing could tell that the table lags within it. In an exact space, a range that waits for a margin holds only the
+// margins of earlier recoveries.
+func (c *tableCursor) skipReserved(n *counter, copies []*cursor) {
+	for _, saved := range copies {
+		if saved.has(n.key) && saved.at.bound > n.issued && (saved.at.reserved || !c.Space.Exact) {
+			n.gaps = state.WithGap(n.gaps, state.Gap{From: n.issued + 1, To: saved.at.bound, Cause: state.CauseRestore})
+			n.issued = saved.at.bound
+		}
+	}
 }
 
 // addRow counts the current row, whose key has the counter n in the copies.

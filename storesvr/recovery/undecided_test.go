@@ -29,7 +29,7 @@ func TestASealedChunkReturnsOnlyIfItsTargetProvesThatItNeverServedIt(t *testing.
 		source.Out = state.Outgoings{2: {Move: 2, Part: 4, Range: chunk, To: "s3", Phase: state.OutSealed}}
 		target.In = state.Incomings{2: {Move: 2, Part: 4, Range: chunk, From: "s2", Phase: state.InImporting}}
 		c.change(source, target)
-		o, err := Reconcile(metaOf(t, "s1", 3, "s1"), []*state.Meta{source, target})
+		o, err := Reconcile(metaOf(t, "s1", 3, "s1"), []*state.Meta{source, target}, nil)
 		testenv.Must(t, err)
 		listed, other := o.MaybeServed, o.Unserved
 		if c.unserved {
@@ -47,7 +47,7 @@ func TestCommittedAndUnsealedChunksAreNotUndecided(t *testing.T) {
 		source.Out = state.Outgoings{2: {Move: 2, Part: 1, Range: chunk, To: "s3", Phase: phase}}
 		target.In = state.Incomings{2: {Move: 2, Part: 1, Range: chunk, From: "s2", Phase: state.InImporting}}
 		target.Ranges = nil
-		o, err := Reconcile(metaOf(t, "s1", 3, "s1"), []*state.Meta{source, target})
+		o, err := Reconcile(metaOf(t, "s1", 3, "s1"), []*state.Meta{source, target}, nil)
 		testenv.Must(t, err)
 		if len(o.Unserved)+len(o.MaybeServed) > 0 {
 			t.Errorf("%v: unserved are %v, and maybe served are %v", phase, o.Unserved, o.MaybeServed)

@@ -206,11 +206,11 @@ func (s *State) Gaps(k terms.Key) []Gap {
 	gaps := s.keys().Gaps(k)
 	rec, margin := s.record(k)
 	if margin.To != 0 {
-		return withGap(gaps, margin)
+		return WithGap(gaps, margin)
 	}
 	sec := k.Section(s.Genesis.Sections)
 	if rec.Floor < rec.Bound && s.lost(sec, k, rec) && !s.Bugs.HidePendingLoss {
-		return withGap(gaps, s.lossOf(sec, rec))
+		return WithGap(gaps, s.lossOf(sec, rec))
 	}
 	return gaps
 }

@@ -225,10 +225,10 @@ func (m *Meta) lossOf(sec terms.Section, rec Record) Gap {
 }
 
 // declare records a gap, which must lie above all others of the key.
-func declare(keys Keys, k terms.Key, g Gap) { keys.PutGaps(k, withGap(keys.Gaps(k), g)) }
+func declare(keys Keys, k terms.Key, g Gap) { keys.PutGaps(k, WithGap(keys.Gaps(k), g)) }
 
-// withGap returns a copy of the list with one gap appended, which must lie above all the others.
-func withGap(old []Gap, g Gap) []Gap {
+// WithGap returns a copy of the list with one gap appended, which must lie above all the others.
+func WithGap(old []Gap, g Gap) []Gap {
 	gaps := append(make([]Gap, 0, len(old)+1), old...)
 	if n := len(gaps); n > 0 && gaps[n-1].To+1 == g.From && gaps[n-1].Cause == g.Cause {
 		gaps[n-1].To, gaps[n-1].Epoch = g.To, g.Epoch

@@ -277,7 +277,7 @@ func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
 	rec, gaps = st.Granted(k, rec, gaps)
 	rec, gap := st.withMargin(k, rec, true)
 	if gap.To != 0 {
-		gaps = withGap(gaps, gap)
+		gaps = WithGap(gaps, gap)
 	}
 	kr := KeyedRecord{Key: k, Floor: rec.Floor, Bound: rec.Bound, Epoch: rec.Epoch, Gaps: gaps}
 	if !st.Owns(k) {
@@ -285,7 +285,7 @@ func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
 	}
 	sec := k.Section(st.Meta.Genesis.Sections)
 	if rec.Floor < rec.Bound && st.lost(sec, k, rec) {
-		kr.Gaps = withGap(gaps, st.lossOf(sec, rec))
+		kr.Gaps = WithGap(gaps, st.lossOf(sec, rec))
 		kr.Floor = rec.Bound
 	}
 	kr.Bound, kr.Epoch = kr.Floor, 0

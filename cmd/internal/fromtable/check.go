@@ -15,10 +15,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
-// Check prints the tallies of the tables, and refuses the likely slips. The other spaces get the given margin,
-// to which the restore adds the carried margins of earlier restores. The restored Sets may have issued numbers after
-// each of the restores in served.
-func (f *Files) Check(out io.Writer, margin, carried terms.Seq, served []recovery.JournalEntry) error {
+// Check prints the tallies of the tables, and refuses the likely slips. The other spaces get the given margin.
+// The Set may have issued numbers after each of the restores in served.
+func (f *Files) Check(out io.Writer, margin terms.Seq, served []recovery.JournalEntry) error {
 	var doubtful uint64
 	var tooOld, tooHigh error
 	for _, file := range f.files {
@@ -26,10 +25,10 @@ func (f *Files) Check(out io.Writer, margin, carried terms.Seq, served []recover
 		tooOld = cmp.Or(tooOld, file.checkDate(served))
 		t := file.table.Tally
 		// A later restore of the same backup relies on this one having stayed within its margin.
-		if t.Excess > margin+carried {
+		if t.Excess > margin {
 			tooHigh = cmp.Or(tooHigh, fmt.Errorf("%s has the number %d, which is further above the backup than any key "+
 				"is assumed to have grown: check that the column has sequence numbers, and not IDs or times; "+
-				"if it does, pass --margin %d", file.path, t.ExcessAt, t.Excess-carried))
+				"if it does, pass --margin %d", file.path, t.ExcessAt, t.Excess))
 		}
 		doubtful += t.Absent + t.Behind
 	}

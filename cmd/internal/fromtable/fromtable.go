@@ -1,4 +1,4 @@
-// Package fromtable implements the flag --counters of seqctl restore and seqsvr recover, which continues a
+// Package fromtable implements the flag --counters of recover, which continues a
 // space from the application's own last numbers instead of adding the restore margin.
 //
 // A wrong file makes numbers repeat. Each file is therefore read in full, and compared with the copies,
@@ -26,9 +26,10 @@ import (
 // Help is the part of a command's help that describes the flags.
 const Help = `With --counters SPACE=FILE, that space gets no margin. The file has each key's last stored
 number, as for seqctl import, whose flags for the format apply too. Each key continues
-right after the greater of that number and the backup's, and a new key starts at 1.
-Higher numbers are issued again, so stop all writers and the lost Set's nodes before you
-export the file. Pass --key-format text for CSV, or escaped for the output of mysql -B.`
+right after the greater of that number and the backup's, and a new key starts at 1. In an
+ordinary space, a key also skips what it had reserved in the backup. Higher numbers are
+issued again, so stop all writers and the lost Set's nodes before you export the file.
+Pass --key-format text for CSV, or escaped for the output of mysql -B.`
 
 // Files holds the flags, and then the contents of the files.
 type Files struct {
@@ -73,7 +74,7 @@ func (f *Files) Open() (err error) {
 		if space == "" || path == "" {
 			return cli.Usagef("--counters %q: want SPACE=FILE, such as chat=last.csv", flag)
 		}
-		if f.Has(space) {
+		if f.has(space) {
 			return cli.Usagef("--counters names space %s twice: put all its rows into one file", space)
 		}
 		opened, err := openFile(space, path)
@@ -93,19 +94,19 @@ func (f *Files) Close() {
 	f.files = nil
 }
 
-// Spaces returns the names of the spaces that have a file.
-func (f *Files) Spaces() (names []string) {
+// SpaceIDs returns the spaces that have a file, once the files are read.
+func (f *Files) SpaceIDs() (ids []terms.SpaceID) {
 	for _, file := range f.files {
-		names = append(names, file.space)
+		ids = append(ids, file.table.Space.ID)
 	}
-	return names
+	return ids
 }
 
 // Offer names the spaces that are about to get a margin although they could continue from a file.
 func (f *Files) Offer(out io.Writer, settings *state.Meta) {
 	var names []string
 	for _, space := range settings.Spaces() {
-		if !f.Has(space.Name) && CheckSpace(space, settings) == nil {
+		if !f.has(space.Name) && checkSpace(space, settings) == nil {
 			names = append(names, space.Name)
 		}
 	}
@@ -115,13 +116,13 @@ func (f *Files) Offer(out io.Writer, settings *state.Meta) {
 	}
 }
 
-// Has reports whether a space has a file.
-func (f *Files) Has(space string) bool {
+// has reports whether a space has a file.
+func (f *Files) has(space string) bool {
 	return slices.ContainsFunc(f.files, func(file *file) bool { return file.space == space })
 }
 
-// Read validates and sorts the rows, in temporary files under scratch, or "" for the system's directory.
-// The settings are those with which the spaces are restored.
+// Read validates and sorts the rows, in temporary files under scratch.
+// The settings are those with which the Set is recovered.
 func (f *Files) Read(ctx context.Context, out io.Writer, settings *state.Meta, scratch string) error {
 	for _, file := range f.files {
 		space, err := findSpace(settings, file.space)
@@ -144,13 +145,13 @@ func findSpace(settings *state.Meta, name string) (terms.Space, error) {
 	if i < 0 {
 		return terms.Space{}, fmt.Errorf("the data has no such space, but only %s", strings.Join(terms.LiveNames(spaces), ", "))
 	}
-	return spaces[i], CheckSpace(spaces[i], settings)
+	return spaces[i], checkSpace(spaces[i], settings)
 }
 
-// CheckSpace returns the reason why a space cannot continue from a file, if there is one.
-func CheckSpace(space terms.Space, settings *state.Meta) error {
+// checkSpace returns the reason why a space cannot continue from a file, if there is one.
+func checkSpace(space terms.Space, settings *state.Meta) error {
 	// A generator learns of a restore from the gap at the start of its keys.
-	const generators = "and they would repeat IDs without a margin: restore it without a file"
+	const generators = "and they would repeat IDs without a margin: recover it without a file"
 	switch cutover := settings.Users.Cutover; {
 	case space.Dropped:
 		return fmt.Errorf("space %s is dropped", space.Name)
@@ -159,7 +160,7 @@ func CheckSpace(space terms.Space, settings *state.Meta) error {
 	case space.Workers != terms.Workers{}:
 		return fmt.Errorf("space %s has Snowflake workers, %s", space.Name, generators)
 	case cutover != nil && cutover.Names == space.Name:
-		return fmt.Errorf("space %s is part of a cutover from Redis: restore it without a file", space.Name)
+		return fmt.Errorf("space %s is part of a cutover from Redis: recover it without a file", space.Name)
 	}
 	return nil
 }
@@ -177,7 +178,11 @@ func (f *Files) Exception() string {
 	if len(f.files) == 0 {
 		return ""
 	}
-	return ", except in " + strings.Join(f.Spaces(), " and ") + ", which --counters continues"
+	var names []string
+	for _, file := range f.files {
+		names = append(names, file.space)
+	}
+	return ", except in " + strings.Join(names, " and ") + ", which --counters continues"
 }
 
 func unchanged(err error) error { return fmt.Errorf("%w: nothing was changed", err) }

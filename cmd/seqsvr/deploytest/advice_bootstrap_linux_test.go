@@ -52,13 +52,14 @@ func TestAdviceOfBootstrapBesideOtherData(t *testing.T) {
 				n.find(text, `but (\S+) has`), n.find(text, `of node (\w+)`), n.find(text, `of cluster (\w+)`)))
 			n.expectNext(issued + 1)
 		},
-		"RestoreIt": func(n *network) {
+		"RecoverFromIt": func(n *network) {
 			before := n.leaveTrial()
-			text := n.advice(refused, ".*start with found_closed.*")
+			text := n.advice(refused, ".*recover with --backup FILE")
 			n.run(n.find(text, "seqctl backup [^,]+"))
 			n.expectUnchanged("srv/trial backups", before)
-			n.startClosed(besideTrial + " --found-closed")
-			n.run(asCommand(n.find(text, "seqctl restore [^;]+")) + " --yes")
+			flags := besideTrial + " --cluster " + n.find(text, `of cluster (\w+)`)
+			n.run(recoverFirst("--backup FILE") + " " + flags)
+			n.serve(flags)
 			n.expectAbove(issued, 1)
 		},
 		"StartAgain": func(n *network) {
@@ -207,13 +208,6 @@ func TestAdviceOfBootstrapWithoutData(t *testing.T) {
 			odd.kill()
 			awaitReady(first, n.start(plain(2, "n2", plainPeers)), n.start(plain(3, "n3", plainPeers)))
 			n.expectNext(1)
-		},
-		"RestoreIntoASetThatIsOpenAlready": func(n *network) {
-			n.save("saved/b", lostSet(), 0)
-			stop(n.serve(""))
-			restore := n.serve("--found-closed").logged("to restore a backup, use (seqctl restore --close)")
-			n.run(asCommand(restore) + " --yes saved/b")
-			n.expectAbove(issued, 1)
 		},
 	})
 }

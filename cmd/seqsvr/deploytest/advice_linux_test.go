@@ -85,6 +85,16 @@ func (n *network) startClosed(flags string) *process {
 	return p
 }
 
+// startEmpty starts n1 without data and without a permit, so that its Set is closed.
+func (n *network) startEmpty() *process {
+	p := n.startOnly(plain(1, "n1", "--peers n1=10.0.0.1"))
+	n.awaitClosed()
+	return p
+}
+
+// recoverFirst returns the command that recovers n1.
+func recoverFirst(flags string) string { return recoverLine(&process{line: plain(1, "n1", "")}, flags) }
+
 func (n *network) awaitClosed() { n.eventually(ctlAt(1) + "status | grep 'is closed'") }
 
 // expectNext checks the next number of uid 7 at the first machine.

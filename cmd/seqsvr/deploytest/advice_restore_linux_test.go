@@ -7,8 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
+	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/growth"
 )
@@ -21,22 +22,12 @@ func (n *network) wipe(node *process) {
 	n.run("rm -rf 10.0.0.1/lib/data 10.0.0.1/shm/*")
 }
 
-// leaveTwoSets gives uid 500 to a second Set, which keeps running. Of the first Set, only saved/s1 is left.
-func (n *network) leaveTwoSets() (second *process) {
-	first := n.serve("")
-	second = n.startSet(2)
-	n.run(ctlAt(1) + "set move --from s1 --to s2 --range 100-1000 --yes;" + ctlAt(1) + "alloc 500 -n 300")
-	n.run("mkdir saved;" + ctlAt(1) + "backup saved/s1 --set s1;" + ctlAt(1) + "alloc 7 -n 50000")
-	n.wipe(first)
-	return second
-}
-
-// falsifyJournal restores saved/b, loses that cluster, and overwrites the margin in the journal. It returns
+// falsifyJournal recovers from saved/b, loses that cluster, and overwrites the margin in the journal. It returns
 // the last number of uid 7, and a function that repairs the journal as a refused command advises.
 func (n *network) falsifyJournal() (last int64, repair func(refused string)) {
 	n.save("saved/b", lostSet(), 0)
-	node := n.startClosed("--found-closed")
-	margin := n.find(n.run(ctlAt(1)+"restore --yes saved/b"), `already higher; margin (\d+)`)
+	margin := n.find(n.run(recoverFirst("--backup saved/b")), `grew by more than (\d+)`)
+	node := n.serve("")
 	last = n.expectAbove(issued, 1)
 	n.wipe(node)
 	const setMargin = `sed -i 's/"margin":[0-9]*/"margin":%v/' %s`
@@ -48,19 +39,19 @@ func (n *network) falsifyJournal() (last int64, repair func(refused string)) {
 }
 
 func TestAdviceOfRestore(t *testing.T) {
-	restore := ctlAt(1) + "restore --yes "
+	restore := ctlAt(1) + "restore --merge --yes "
 	eachIsolated(t, map[string]func(*network){
 		"BackupOfAClosedSet": func(n *network) {
 			set := lostSet()
 			set.Closed = "it was rolled back"
 			n.save("saved/b", set, time.Hour)
-			n.startClosed("--found-closed")
+			n.serve("")
 			n.runWithoutLowMargin(restore + "saved/b --margin " + n.advice(restore+"saved/b", advisedMargin))
 			n.expectAbove(issued, 1)
 		},
 		"BackupFromTheFutureInAPipe": func(n *network) {
 			n.save("b", lostSet(), -time.Hour)
-			n.startClosed("--found-closed")
+			n.serve("")
 			n.advice("cat b | "+restore+"-", "save it to a file, which may be compressed with gzip")
 			n.run("gzip b")
 			n.runWithoutLowMargin(restore + "b.gz --margin " + n.advice(restore+"b.gz", advisedMargin))
@@ -68,101 +59,29 @@ func TestAdviceOfRestore(t *testing.T) {
 		},
 		"ClocksAreBehind": func(n *network) {
 			n.save("saved/b", lostSet(), -time.Hour)
-			n.startClosed("--found-closed")
+			n.serve("")
 			n.advice(restore+"saved/b", "correct the clocks")
 			// Namespaces share the wall clock, so the backup's date moves back instead.
 			n.save("saved/b", lostSet(), time.Hour)
 			n.run(restore + "saved/b")
 			n.expectAbove(issued+int64(growth.Margin(0, time.Hour)), 1)
 		},
-		"MarginsOverflow": func(n *network) {
-			n.save("saved/b", lostSet(), time.Hour)
-			huge := fmt.Sprint(restore, "saved/b --margin ", terms.MaxSeq/5*2)
-			last := int64(issued)
-			for range 2 {
-				node := n.startClosed("--found-closed")
-				n.run(huge)
-				last = n.expectAbove(last, 1)
-				n.wipe(node)
-			}
-			n.startClosed("--found-closed")
-			n.advice(huge, "exceed the largest number.*omit --margin")
-			n.run(restore + "saved/b")
-			n.expectAbove(last, 1)
-		},
-		"FileOfAnotherCluster": func(n *network) {
-			n.save("saved/own.seqbackup", lostSet(), 0)
-			n.save("saved/staging.seqbackup", backuptest.New("staging", "other"), 0)
-			before := n.run("cksum saved/*")
-			n.startClosed("--found-closed")
-			n.run(restore + n.advice(restore+"saved/staging.seqbackup", `name (\S+) instead`))
-			n.expectAbove(issued, 1)
-			n.run("cksum saved/*", before)
-		},
-		"SetWithoutABackup": func(n *network) {
-			n.leaveTwoSets().kill()
-			n.startClosed("--found-closed")
-			text := n.advice(restore+"saved/s1", "no backup here covers.*")
-			n.runWithoutLowMargin(restore + "saved/s1 " + n.find(text, `--exclude \S+`) +
-				" --margin " + n.find(text, advisedMargin))
-			n.expectAbove(50_000, 1)
-			n.run(ctlAt(1) + "alloc 500 -o json | jq -e '.first > 300'")
-		},
-		"SetThatStillRuns": func(n *network) {
-			second := n.leaveTwoSets()
-			n.startClosed("--found-closed")
-			n.run(ctlAt(2) + n.advice(restore+"saved/s1", `seqctl (backup [^)]*--set s2)`) + " saved/s2")
-			second.kill()
-			n.run(restore + "saved/s1 saved/s2")
-			n.expectAbove(50_000, 1)
-			n.run(ctlAt(1) + "alloc 500 -o json | jq -e '.first > 300'")
-		},
 		"SpacesThatDiffer": func(n *network) {
 			set := lostSet()
 			set.Rooms["conv"] = issued
 			n.save("saved/b", set, 0)
-			node := n.startClosed("--found-closed --spaces uid:uid,orders:name,conv:uid")
-			n.advice(restore+"saved/b", "bootstrap the cluster without that space")
+			node := n.serve("--spaces uid:uid,orders:name,conv:uid --backup-dir ''")
+			n.advice(restore+"saved/b", "use a cluster that lacks that space")
 			n.wipe(node)
-			node = n.startClosed("--found-closed --spaces uid:uid,orders:name")
-			mapping := n.advice(restore+"saved/b", `set redis_databases to (\S+)`)
-			stop(node)
-			n.startClosed("--spaces uid:uid,orders:name --redis-databases " + mapping)
+			n.serve("--spaces uid:uid,orders:name")
+			mapping := n.advice(restore+"saved/b", `run seqctl (redis map --yes .+)`)
+			n.run(ctlAt(1) + "space add conv:name;" + ctlAt(1) + mapping)
 			n.run(restore + "saved/b")
 			n.run(fmt.Sprintf("test $(redis-cli -h 10.0.0.1 -p 7379 INCR room) -gt %d", issued))
 		},
-		"OpenCluster": func(n *network) {
-			set := lostSet()
-			set.UIDs = map[uint64]terms.Seq{8: 1} // Uid 7 was first used after the backup.
-			n.save("saved/b", set, 0)
-			n.serve("")
-			n.run(restore + "saved/b " + n.advice(restore+"saved/b", `pass (\S+) if it has lost data`))
-			n.expectAbove(growth.BaseMargin, 1)
-		},
-		"DamagedJournal": func(n *network) {
-			n.save("saved/b", lostSet(), 0)
-			node := n.startClosed("--found-closed")
-			n.run(restore + "saved/b")
-			n.run(ctlAt(1) + "alloc 7 -n 1000000")
-			last := n.expectAbove(issued, 1)
-			n.wipe(node)
-			n.startClosed("--found-closed")
-			n.run("truncate -s 5 saved/.seqsvr-restores.json")
-			text := n.advice(restore+"saved/b", ".*move it aside.*")
-			n.run("mv " + n.find(text, `journal (\S+):`) + " aside;" + restore + "saved/b")
-			n.run(asCommand(n.find(text, "run (.*) once more")) + " --yes saved/b")
-			n.expectAbove(last, 1)
-		},
-		"WrongMarginInTheJournal": func(n *network) {
-			last, repair := n.falsifyJournal()
-			n.startClosed("--found-closed")
-			repair(restore + "saved/b")
-			n.run(restore + "saved/b")
-			n.expectAbove(last, 1)
-		},
 		"CounterThatOutgrewTheMargin": func(n *network) {
 			n.save("saved/b", lostSet(), 0)
-			n.startClosed("--found-closed")
+			n.serve("")
 			n.run(restore+"saved/b", "or import its value", "make a new backup now")
 			n.run(fmt.Sprintf("echo 7,%d | %s import -; %[2]s backup saved/new", 2*issued, ctlAt(1)))
 			n.expectNext(2*issued + 1)
@@ -183,9 +102,11 @@ func TestAdviceOfReopen(t *testing.T) {
 	reopen := ctlAt(1) + "reopen --yes "
 	eachIsolated(t, map[string]func(*network){
 		"NoData": func(n *network) {
-			n.startClosed("--found-closed")
-			n.advice(reopen+n.advice(reopen, `--age \w+`), "pass a --margin above every number ever issued")
-			n.run(fmt.Sprint(reopen, "--margin ", issued+1))
+			node := n.startEmpty()
+			n.advice(reopen+n.advice(reopen, `--age \w+`), status.NoBackupRunbook)
+			stop(node)
+			n.run(recoverLine(node, fmt.Sprint("--exclude s1 --margin ", issued)))
+			startAll(node)
 			n.expectAbove(issued, 1)
 		},
 		"NewerBackupAndAnEarlierReopen": func(n *network) {
@@ -210,15 +131,17 @@ func TestAdviceOfReopen(t *testing.T) {
 			last := n.expectAbove(grown, 1)
 
 			rollBack()
-			n.run(reopen+"--margin "+margin, "take a backup and restore it with --close")
-			n.run("mkdir saved;" + ctlAt(1) + "backup saved/b;" + ctlAt(1) + "restore saved/b --close --yes")
+			n.run(reopen+"--margin "+margin, recovery.UnrecordedAdvice)
+			stop(node)
+			n.run(recoverLine(node, "--margin "+margin))
+			startAll(node)
 			n.expectAbove(last, 1)
 		},
 	})
 }
 
 func TestAdviceOfRecover(t *testing.T) {
-	line := func(flags string) string { return recoverLine(&process{line: plain(1, "n1", "")}, flags) }
+	line := recoverFirst
 	// recovered recovers with the flags, and checks the result.
 	recovered := func(n *network, flags string) {
 		n.runWithoutLowMargin(line(flags))
@@ -230,6 +153,19 @@ func TestAdviceOfRecover(t *testing.T) {
 			last, repair := n.falsifyJournal()
 			repair(line("--backup saved/b"))
 			n.runWithoutLowMargin(line("--backup saved/b"))
+			n.serve("")
+			n.expectAbove(last, 1)
+		},
+		"DamagedJournal": func(n *network) {
+			n.save("saved/b", lostSet(), 0)
+			n.run(line("--backup saved/b --margin 9000000"))
+			node := n.serve("")
+			last := n.expectAbove(issued, 1)
+			n.wipe(node)
+			n.run("truncate -s 5 saved/.seqsvr-restores.json")
+			n.run("mv " + n.advice(line("--backup saved/b"), `journal (\S+):.*move it aside`) + " aside")
+			n.run(line("--backup saved/b"))
+			n.run(line("--margin 9000000"))
 			n.serve("")
 			n.expectAbove(last, 1)
 		},
@@ -255,8 +191,12 @@ func TestAdviceOfRecover(t *testing.T) {
 			set := lostSet()
 			set.Version = state.MaxVersion + 1
 			n.save("saved/b", set, 0)
-			restore := n.advice(line("--backup saved/b"), "on empty directories with found_closed, and run (.*)")
-			n.startClosed("--found-closed")
+			restore := n.advice(line("--backup saved/b"), "a backup that predates the upgrade.* with (.*)")
+			old := lostSet()
+			old.UIDs[7] = 1
+			n.save("old/b", old, time.Hour)
+			n.run(line("--backup old/b"))
+			n.serve("")
 			n.run(asCommand(restore) + " --yes saved/b")
 			n.expectAbove(issued, 1)
 		},
@@ -273,10 +213,10 @@ func TestAdviceOfRecover(t *testing.T) {
 			n.save("saved/b", lostSet(), 0)
 			n.startPlain("")
 			stop(n.nodes[0])
-			recovery := recoverLine(n.nodes[0], "--backup saved/b")
-			n.eventually(recovery + " 2>&1 | grep 'stop its nodes and move their data aside'")
+			command := recoverLine(n.nodes[0], "--backup saved/b")
+			n.eventually(command + " 2>&1 | grep 'still runs Set s1.*stop its stores'")
 			stop(n.nodes[1:]...)
-			n.run("for host in 10.0.0.2 10.0.0.3; do mv $host/lib/data $host/lib/aside; done;" + recovery)
+			n.run("for host in 10.0.0.2 10.0.0.3; do mv $host/lib/data $host/lib/aside; done;" + command)
 			startAll(n.nodes...)
 			n.expectAbove(issued, 2)
 		},
@@ -284,7 +224,7 @@ func TestAdviceOfRecover(t *testing.T) {
 			n.startPlain("")
 			last := n.expectAbove(0, 1)
 			stop(n.nodes[0])
-			n.eventually(recoverLine(n.nodes[0], "") + " 2>&1 | grep 'start this node with seqsvr run, on an empty'")
+			n.eventually(recoverLine(n.nodes[0], "") + " 2>&1 | grep 'start this node as usual, on an empty'")
 			n.wipe(n.nodes[0])
 			startAll(n.nodes[0])
 			n.expectAbove(last, 1)

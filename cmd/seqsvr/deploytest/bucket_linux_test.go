@@ -6,7 +6,6 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -63,7 +62,7 @@ func (c *loopbackCluster) allocAbove(last int64) int64 {
 	return first
 }
 
-func TestClusterIsRestoredFromTheBucketAlone(t *testing.T) {
+func TestClusterIsRecoveredFromTheBucketAlone(t *testing.T) {
 	testenv.Long(t)
 	c := newLoopbackCluster(t, servers.StartBucket(t))
 	c.run(c.ctl + "advance 7 --to 5000000000")
@@ -74,17 +73,10 @@ func TestClusterIsRestoredFromTheBucketAlone(t *testing.T) {
 	c.fails("seqctl verify s3://backups/other", "it has no backup")
 	c.fails("AWS_SECRET_ACCESS_KEY=wrong seqctl verify s3://backups/chat", "signature")
 
-	page, err := os.ReadFile("../../../docs/operate/recovery-exceptions.md")
-	c.must(err)
-	_, runbook, _ := strings.Cut(string(page), "### The nodes have already restarted empty")
-	runbook = regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(runbook)[1]
-	for range 2 { // The second loss may come before the restored cluster has uploaded anything.
+	for range 2 { // The second loss may come before the recovered cluster has uploaded anything.
 		c.loseEverything()
-		for _, p := range c.nodes {
-			p.start()
-		}
-		c.eventually(c.ctl + "status | grep 'is closed'")
-		c.run(strings.ReplaceAll(runbook, "seqctl ", c.ctl))
+		c.run(recoverLine(c.nodes[0], "--backup s3://backups/chat"))
+		startAll(c.nodes...)
 		last = c.allocAbove(last)
 	}
 

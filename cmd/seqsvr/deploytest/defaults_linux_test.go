@@ -56,7 +56,7 @@ func TestRolledBackNodeIssuesNothingWhileItAsksTheBucket(t *testing.T) {
 	})
 }
 
-func TestOrdinaryConvSurvivesTheDefaultAndARestore(t *testing.T) {
+func TestOrdinaryConvSurvivesTheDefaultAndARecovery(t *testing.T) {
 	isolated(t, func(n *network) {
 		expectExact := func(exact string) {
 			n.Helper()
@@ -72,8 +72,8 @@ func TestOrdinaryConvSurvivesTheDefaultAndARestore(t *testing.T) {
 			stop(node)
 		}
 
-		node = n.startClosed("--data restored/n1 --found-closed")
-		n.run(ctlAt(1) + "--timeout 1m restore old.seqbackup --yes")
+		n.run(recoverLine(&process{line: plain(1, "n1", "--data recovered/n1")}, "--backup old.seqbackup"))
+		node = n.serve("--data recovered/n1")
 		expectExact("no")
 		stop(node)
 

@@ -73,7 +73,7 @@ func TestSingleNodeGrowsToThreeWhileServing(t *testing.T) {
 	})
 }
 
-func TestNodeThatLostItsDataWaitsForARestore(t *testing.T) {
+func TestNodeThatLostItsDataWaitsForARecovery(t *testing.T) {
 	isolated(t, func(n *network) {
 		n.follow(n.blocks("Start with one node"))
 		n.run(asAdmin + "seqctl user add app --role allocate > app.token; seqctl alloc 42; seqctl backup all.seqbackup")
@@ -81,11 +81,8 @@ func TestNodeThatLostItsDataWaitsForARestore(t *testing.T) {
 		stop(n.nodes[0])
 		n.run("rm -r 10.0.0.1/lib/seqsvr/n1")
 		n.fails("timeout 60 "+n.nodes[0].line, "run seqsvr recover --backup")
-		n.run("echo 'found_closed: true' >> cluster/n1/seqsvr.yaml")
-		n.nodes[0].start()
-		n.eventually(on("10.0.0.1", "seqsvr health --config cluster/n1/seqsvr.yaml") + " 2>&1 | grep 'seqctl restore'")
-		n.run(asAdmin + "seqctl --timeout 30s restore all.seqbackup --yes")
-		awaitReady(n.nodes[0])
+		n.run(recoverLine(n.nodes[0], "--backup all.seqbackup"))
+		startAll(n.nodes[0])
 		n.run(asAdmin+"seqctl --timeout 30s --token-file app.token -o json alloc 42", `"discontinuity":true`)
 	})
 }

@@ -119,7 +119,7 @@ func TestRecoveryAfterAnEmptyRestartOutlastsTheEmptyNodesAndKeepsTheirClients(t 
 		for _, node := range n.nodes {
 			node.start()
 		}
-		n.eventually(ctlAt(1) + "status | grep 'seqsvr recover --backup'")
+		n.eventually(ctlAt(1) + "status | grep 'run recover --backup'")
 		app := n.dial("10.0.0.1:7100")
 		const namesCluster = "curl -sfi 10.0.0.1:7180/v1/routes > reply && grep -qi ^Seqsvr-Cluster-Id reply"
 		n.eventually("curl -sf 10.0.0.1:7180/v1/routes")
@@ -230,14 +230,14 @@ func TestRecoveredDirectoryDoesNotTakeBackTheKeysOfAnUnknownSet(t *testing.T) {
 		n.run(ctlAt(1) + "alloc 7;" + ctlAt(1) + "backup chat.seqbackup.s1")
 		second := n.startSet(2)
 		n.run(ctlAt(1) + "set move --from s1 --to s2 --range 0-1000 --yes;" + ctlAt(1) + "advance 7 --to 90000000")
-		recoverFirst := func() {
+		loseFirst := func() {
 			first.kill()
 			n.run("rm -r 10.0.0.1/lib/data")
 			n.run(recoverLine(first, "--backup chat.seqbackup.s1"), "has no Sets but s1")
 			first.start()
 		}
 
-		recoverFirst()
+		loseFirst()
 		n.expectClosed(1)
 		n.fails(ctlAt(1)+"status --check", "which Set s2 owns")
 		n.eventually(ctlAt(1) + "audit | grep 'set closed'")
@@ -246,7 +246,7 @@ func TestRecoveredDirectoryDoesNotTakeBackTheKeysOfAnUnknownSet(t *testing.T) {
 
 		// This time the other Set makes contact only after the recovered one has begun to serve.
 		n.run("ip link set to-10.0.0.2 down")
-		recoverFirst()
+		loseFirst()
 		awaitReady(first)
 		n.run("ip link set to-10.0.0.2 up")
 		n.eventually(ctlAt(1) + "status | grep 'which Set s2 owns'")
@@ -255,9 +255,15 @@ func TestRecoveredDirectoryDoesNotTakeBackTheKeysOfAnUnknownSet(t *testing.T) {
 		n.run(ctlAt(2) + "backup chat.seqbackup.s2 --set s2")
 		first.kill()
 		second.kill()
-		n.run("rm -r 10.0.0.[12]/lib/data 10.0.0.[12]/shm/*")
-		n.start(plain(1, "n1", "--found-closed"))
-		n.eventually(ctlAt(1) + "restore chat.seqbackup.s1 chat.seqbackup.s2 --yes")
+		n.run("rm -r 10.0.0.[12]/lib/data; mkdir saved; mv chat.seqbackup.* .seqsvr-restores.json saved")
+		// Both Sets are lost, and the first one's backup predates the migration.
+		n.run(recoverLine(first, "--backup saved "+n.advice(recoverLine(first, "--backup saved"), `pass (--exclude s2)`)))
+		awaitReady(first.start())
+		last = n.expectAbove(last, 1)
+		n.run(recoverLine(second, "--backup saved"), "leaving out the keys")
+		awaitReady(second.start())
+		n.run(ctlAt(1) + "set create s2 --stores 10.0.0.2:7110;" + ctlAt(1) + "set move --from s1 --to s2 --range 0-1000 --yes")
+		last = n.expectAbove(last, 2)
 		n.expectAbove(last, 1)
 	})
 }
@@ -274,10 +280,8 @@ func TestRecoveredSetDoesNotTakeBackKeysThatItGaveAway(t *testing.T) {
 		second.kill()
 		n.run("rm -r 10.0.0.2/lib/data")
 		line := recoverLine(second, "--backup chat.seqbackup.s2")
-		n.fails(line, "keys were moved to or from Set s2")
-
 		n.run("ip link set to-10.0.0.2 down")
-		n.run(line, "which does not answer")
+		n.run(line, "Sets that do not answer")
 		n.run("ip link set to-10.0.0.2 up")
 		second.start()
 		n.eventually(ctlAt(1) + "status | grep 'Set s2 is closed: its data predates a migration'")
@@ -285,10 +289,8 @@ func TestRecoveredSetDoesNotTakeBackKeysThatItGaveAway(t *testing.T) {
 		last := n.expectAbove(90_000_000, 3)
 
 		second.kill()
-		n.run("rm -r 10.0.0.2/lib/data 10.0.0.2/shm/*")
-		n.start(plain(2, "n2", "--set s2 --directory 10.0.0.1:7110 --found-closed"))
-		n.eventually(ctlAt(1) + "status | grep 'Set s2 is closed: it was bootstrapped'")
-		n.run(ctlAt(1) + "restore chat.seqbackup.s2 --yes")
+		n.run(line, "leaving out the keys that the directory assigns to other Sets: uid:0-100")
+		awaitReady(second.start())
 		n.run(ctlAt(2) + "alloc 500")
 		n.expectAbove(last, 2)
 	})

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/client"
 )
 
 // startFromPage runs a block's local commands, and starts the servers on their machines.
@@ -66,5 +68,29 @@ func TestSeparateTiersGrowFromTheFoldersOfInit(t *testing.T) {
 				n.Errorf("%d targets have the Set %s, want %d", got, labels, want)
 			}
 		}
+	})
+}
+
+func TestSeparateTiersAreRecoveredByTheManual(t *testing.T) {
+	isolated(t, func(n *network) {
+		blocks := n.blocksOf("separate-tiers", "Bootstrap a cluster")
+		nodes := n.startFromPage(blocks[0])
+		awaitReady(nodes...)
+		n.run(blocks[1])
+		app, key := n.dialAsApp("10.0.0.1:7100,10.0.0.2:7100"), client.UID(7)
+		last := n.allocate(app, key)
+		for _, p := range nodes {
+			p.kill()
+		}
+		n.run("rm -r 10.0.0.[23]/lib/seqsvr/st*")
+		n.fails("seqsvr recover --config cluster/st1/storesvr.yaml", "needs the binary storesvr")
+
+		recovered := n.startFromPage(n.blocksOf("recovery", "With separate tiers")[0])
+		startAll(nodes[1:]...)
+		if next := n.allocate(app, key); next <= last {
+			t.Fatalf("%d follows %d", next, last)
+		}
+		stop(recovered...) // The emptied stores must have votes by now.
+		n.allocate(app, client.Name("conv", "a"))
 	})
 }

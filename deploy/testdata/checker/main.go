@@ -10,7 +10,6 @@ package main
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -22,23 +21,18 @@ import (
 // keysPerSpace is enough for every node and every Set to own some keys.
 const keysPerSpace = 24
 
-func dial() (*client.Client, error) {
-	return client.Dial(context.Background(), []string{os.Getenv("SEQ_SERVER")},
-		client.WithCAFile(os.Getenv("SEQ_CA")), client.WithToken(os.Getenv("SEQ_TOKEN")), client.WithBudget(10*time.Second))
-}
-
 func main() {
-	c, err := dial()
+	c, err := client.Dial(context.Background(), []string{os.Getenv("SEQ_SERVER")},
+		client.WithCAFile(os.Getenv("SEQ_CA")), client.WithToken(os.Getenv("SEQ_TOKEN")), client.WithBudget(10*time.Second))
 	if err != nil {
 		log.Fatal(err)
 	}
-	app := &application{c}
 	last := map[client.Key]int64{}
 	for round := 1; ; round++ {
 		for _, space := range []string{"conv", "chat"} {
 			for i := range keysPerSpace {
 				key := client.Name(space, fmt.Sprint("room-", i))
-				result := app.take(key)
+				result := take(c, key)
 				switch before, gap := last[key], result.Discontinuity; {
 				case result.First == before+1:
 				case result.First > before && gap != nil && gap.From <= before+1 && gap.To == result.First-1:
@@ -54,26 +48,16 @@ func main() {
 	}
 }
 
-// application holds the current client.
-type application struct{ client *client.Client }
-
 // take repeats a call until it succeeds. The request ID keeps a lost reply from skipping a number.
-func (a *application) take(key client.Key) client.Result {
+func take(c *client.Client, key client.Key) client.Result {
 	var id [16]byte
 	_, _ = rand.Read(id[:])
 	for {
-		result, err := a.client.Alloc(context.Background(), key, client.WithRequestID(id))
+		result, err := c.Alloc(context.Background(), key, client.WithRequestID(id))
 		if err == nil {
 			return result
 		}
 		fmt.Println("retry after:", err)
-		// A client never follows a rebuilt cluster. Dialing again stands for the restart that its operator does.
-		if errors.Is(err, client.ErrWrongCluster) {
-			if next, err := dial(); err == nil {
-				_ = a.client.Close()
-				a.client = next
-			}
-		}
 		<-time.After(time.Second)
 	}
 }

@@ -22,7 +22,7 @@ func (r Retry) Safe() bool { return r >= Idempotent }
 func RetryOf(request any) Retry {
 	switch q := request.(type) {
 	case *seqpb.StatusRequest, *seqpb.SetListRequest, *seqpb.SetMovesRequest, *seqpb.UserListRequest,
-		*seqpb.CutoverGetRequest, *seqpb.EventsRequest, *seqpb.SetLeaseRequest, *seqpb.CloseSetRequest, *seqpb.TopRequest:
+		*seqpb.CutoverGetRequest, *seqpb.EventsRequest, *seqpb.SetLeaseRequest, *seqpb.TopRequest:
 		return Quick
 	case *seqpb.RecordEventRequest: // A repeated audit entry is better than a missing one.
 		return Quick

@@ -1109,40 +1109,6 @@ func (x *BackupChunk) GetDone() bool {
 	return false
 }
 
-type CloseSetRequest struct {
-	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-}
-
-func (x *CloseSetRequest) Reset() { *x = CloseSetRequest{} }
-
-func (x *CloseSetRequest) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
-
-func (x *CloseSetRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
-
-func (x *CloseSetRequest) GetReason() string {
-	if x != nil {
-		return x.Reason
-	}
-	return ""
-}
-
-type CloseSetReply struct {
-	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
-}
-
-func (x *CloseSetReply) Reset() { *x = CloseSetReply{} }
-
-func (x *CloseSetReply) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
-
-func (x *CloseSetReply) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
-
-func (x *CloseSetReply) GetRefusal() *Refusal {
-	if x != nil {
-		return x.Refusal
-	}
-	return nil
-}
-
 type ReopenSetRequest struct {
 	// The restore margin, which is added to every counter.
 	Margin uint64 `protobuf:"varint,1,opt,name=margin,proto3" json:"margin,omitempty"`
@@ -1191,19 +1157,11 @@ func (x *ReopenSetRequest) GetNewCluster() bool {
 
 // RestoreDetails is a message of its own so that ReopenSetRequest stays comparable in Go.
 type RestoreDetails struct {
-	// The times of this restore and of those in the backup (Unix ms); empty means now.
+	// The time of the reopening (Unix ms), so that several Sets record the same one; empty means now.
 	RestoresMs []int64 `protobuf:"varint,1,rep,packed,name=restores_ms,proto3" json:"restores_ms,omitempty"`
 
-	// Directory Set only: the backup's encoded users and cutover, and its cluster ID.
-	Users          []byte `protobuf:"bytes,2,opt,name=users,proto3" json:"users,omitempty"`
-	UsersClusterId string `protobuf:"bytes,3,opt,name=users_cluster_id,proto3" json:"users_cluster_id,omitempty"`
-
-	// The IDs of the clusters that this one replaces, each with the time of its restore (Unix ms).
-	Ancestors map[string]int64 `protobuf:"bytes,4,rep,name=ancestors,proto3" json:"ancestors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-
-	// The IDs of the spaces that get no margin, because the restore has set their true last numbers.
-	// It needs a Set that was bootstrapped closed.
-	ExemptSpaces []uint32 `protobuf:"varint,5,rep,packed,name=exempt_spaces,proto3" json:"exempt_spaces,omitempty"`
+	// Only an older seqctl sets this, in a restore into a closed Set. The store refuses it.
+	Users []byte `protobuf:"bytes,2,opt,name=users,proto3" json:"users,omitempty"`
 }
 
 func (x *RestoreDetails) Reset() { *x = RestoreDetails{} }
@@ -1226,27 +1184,6 @@ func (x *RestoreDetails) GetUsers() []byte {
 	return nil
 }
 
-func (x *RestoreDetails) GetUsersClusterId() string {
-	if x != nil {
-		return x.UsersClusterId
-	}
-	return ""
-}
-
-func (x *RestoreDetails) GetAncestors() map[string]int64 {
-	if x != nil {
-		return x.Ancestors
-	}
-	return nil
-}
-
-func (x *RestoreDetails) GetExemptSpaces() []uint32 {
-	if x != nil {
-		return x.ExemptSpaces
-	}
-	return nil
-}
-
 type ReopenSetReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 
@@ -1258,7 +1195,6 @@ type ReopenSetReply struct {
 
 	// How far a counter may have been ahead of the stores, according to surviving AllocSvrs.
 	WitnessedGrowth uint64 `protobuf:"varint,4,opt,name=witnessed_growth,proto3" json:"witnessed_growth,omitempty"`
-	UsersRestored   bool   `protobuf:"varint,5,opt,name=users_restored,proto3" json:"users_restored,omitempty"`
 }
 
 func (x *ReopenSetReply) Reset() { *x = ReopenSetReply{} }
@@ -1293,13 +1229,6 @@ func (x *ReopenSetReply) GetWitnessedGrowth() uint64 {
 		return x.WitnessedGrowth
 	}
 	return 0
-}
-
-func (x *ReopenSetReply) GetUsersRestored() bool {
-	if x != nil {
-		return x.UsersRestored
-	}
-	return false
 }
 
 type SetLeaseRequest struct {
@@ -1461,7 +1390,6 @@ type Admin interface {
 	AddStore(ctx context.Context, req *AddStoreRequest) (res *StoreChangeReply, err error)
 	RemoveStore(ctx context.Context, req *RemoveStoreRequest) (res *StoreChangeReply, err error)
 	Backup(req *BackupRequest, stream Admin_BackupServer) (err error)
-	CloseSet(ctx context.Context, req *CloseSetRequest) (res *CloseSetReply, err error)
 	ReopenSet(ctx context.Context, req *ReopenSetRequest) (res *ReopenSetReply, err error)
 	SetLease(ctx context.Context, req *SetLeaseRequest) (res *SetLeaseReply, err error)
 	Restart(ctx context.Context, req *RestartRequest) (res *RestartReply, err error)

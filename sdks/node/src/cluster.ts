@@ -277,7 +277,7 @@ export class Cluster {
   #wrongCluster(): Failure {
     this.seedCheck?.suspect(); // The next vote may find that the addresses have been corrected.
     const problem = `the client's addresses lead to the cluster with ID ${this.otherCluster}, not ${this.#clusterId}`;
-    const remedy = "correct the addresses; if the cluster was rebuilt, restart this program with the new cluster ID";
+    const remedy = "correct the addresses; if the cluster was replaced, restart this program with the new cluster ID";
     return new Failure("wrong_cluster", `${problem}: ${remedy}`, 409);
   }
 

@@ -104,7 +104,7 @@ func (e *SnapshotError) Unwrap() error { return e.Err }
 // RemedyWipe is the advice for a directory that cannot be used. A store cannot tell from damaged files
 // whether it has peers, so the advice covers both cases.
 const RemedyWipe = "if other stores of the Set have a quorum, move this directory away (never a part of it) and start the node again, " +
-	"so that it copies their data; otherwise keep the directory, and use seqsvr recover as in " +
+	"so that it copies their data; otherwise keep the directory, and recover the Set as in " +
 	`"Recover lost data" in docs/operate/recovery.md`
 
 // WrongFormat returns the error for a file whose format this binary does not support.

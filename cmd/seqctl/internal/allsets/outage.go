@@ -64,7 +64,7 @@ func findCause(ctx context.Context, a *app.App) (cause string, certain bool) {
 	if rep == nil && servers.notReady != nil {
 		return fmt.Sprintf("the server at %s does not serve yet: %s: if this lasts, its Set has no quorum: "+
 			"start all initial nodes of a new cluster, or else a majority of the stores; if their data is gone, follow %s",
-			servers.notReady.Addr, servers.notReady.Text, status.QuorumRunbook), true
+			servers.notReady.Addr, servers.notReady.Text, status.RecoveryRunbook), true
 	}
 	// Until the map has changed, there is no other Set to ask.
 	if cause := lostQuorum(rep.GetSets()); cause != "" || (rep != nil && rep.MapVersion <= 1) {
@@ -94,7 +94,7 @@ func findCause(ctx context.Context, a *app.App) (cause string, certain bool) {
 	return brief.Join(suspected, "\n"), false
 }
 
-const quorumRemedy = "start a majority with their latest data, or use seqsvr recover as in " + status.QuorumRunbook
+const quorumRemedy = "start a majority with their latest data, or recover the Set as in " + status.RecoveryRunbook
 
 // serverAnswers holds what the nodes in --server answered to a status request.
 type serverAnswers struct {
@@ -155,7 +155,7 @@ func lostQuorum(sets []*seqpb.SetStatus) string {
 		case problems[i].Node != "": // That store says why it does not lead.
 			causes = append(causes, problems[i].What+". "+problems[i].Why)
 		default:
-			causes = append(causes, problems[i].What+": try again; if this lasts, its stores cannot form a quorum: check their logs and ports, or follow "+status.QuorumRunbook)
+			causes = append(causes, problems[i].What+": try again; if this lasts, its stores cannot form a quorum: check their logs and ports, or follow "+status.RecoveryRunbook)
 		}
 	}
 	return brief.Join(causes, "\n")

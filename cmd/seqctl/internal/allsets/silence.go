@@ -44,7 +44,7 @@ func silenceProblem(s *Silence) health.Problem {
 		return p
 	}
 	p.Why = "Without a quorum its keys are not served. Check that a majority of its stores is running and " +
-		"reachable, or follow " + status.QuorumRunbook + "."
+		"reachable, or follow " + status.RecoveryRunbook + "."
 	p.Command = "systemctl start seqsvr # or seqsvr run --config seqsvr.yaml; with separate tiers: storesvr"
 	return p
 }

@@ -122,7 +122,7 @@ func backupSets(ctx context.Context, a *app.App, file, only string) error {
 
 func backupSet(ctx context.Context, a *app.App, s *answers.Set, path string) error {
 	if s.Closed != "" {
-		return errors.New("it is closed, so its counters may be missing or stale: restore or reopen it first")
+		return errors.New("it is closed, so its counters may be missing or stale: recover or reopen it first")
 	}
 	return deliver(ctx, a, path, func(w io.Writer) error { return fetchBackup(ctx, a, s, &seqpb.BackupRequest{}, w) })
 }

@@ -22,30 +22,19 @@ func (r *restoring) advanceAll(ctx context.Context) error {
 		return err
 	}
 	defer cl.Close()
-	job := terms.NewJob(terms.Restore, fmt.Sprintf("%d counters as of %s, with a margin of %d%s",
-		r.Keys, r.made.Format(time.RFC3339), r.Margin, r.counters.Exception()))
-	advance := func(what string, total uint64, queue func(*numbers.Advancer) error) (numbers.ImportJSON, error) {
-		to := numbers.NewAdvancer(r.App, cl, what, false)
-		to.Total, to.Job = total, job
-		err := queue(to)
-		counts, endErr := to.End(ctx)
-		if err = errors.Join(err, endErr); err == nil && counts.Rejected > 0 {
-			err = fmt.Errorf("%d counters were rejected", counts.Rejected)
+	to := numbers.NewAdvancer(r.App, cl, "restore", false)
+	to.Total = r.Keys
+	to.Job = terms.NewJob(terms.Restore, fmt.Sprintf("%d counters as of %s, with a margin of %d", r.Keys, r.made.Format(time.RFC3339), r.Margin))
+	for _, file := range r.files {
+		if err = r.advanceFromFile(ctx, to, file); err != nil {
+			break
 		}
-		return counts, err
 	}
-	r.ImportJSON, err = advance("restore", r.Keys, func(to *numbers.Advancer) error {
-		for _, file := range r.files {
-			if err := r.advanceFromFile(ctx, to, file); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err != nil || len(r.counters.Spaces()) == 0 {
-		return err
+	counts, endErr := to.End(ctx)
+	if err = errors.Join(err, endErr); err == nil && counts.Rejected > 0 {
+		err = fmt.Errorf("%d counters were rejected", counts.Rejected)
 	}
-	_, err = advance("counters", r.tableRows, func(to *numbers.Advancer) error { return r.advanceFromTables(ctx, to) })
+	r.ImportJSON = counts
 	return err
 }
 
@@ -72,12 +61,7 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Advancer, f
 			return fmt.Errorf("key %v of space %s: %w", c.Key, c.Space.Name, err)
 		}
 		target.Force = true // No limit may keep a counter below the backup.
-		switch {
-		case r.counters.Has(c.Space.Name):
-			c.Most = issued // The file covers whatever was used of a reserved range.
-		case !r.closed[set] && c.Key != fence:
-			// If the key's Set is not serving, do not add the safety margin here. The Set adds it to
-			// all of its counters when it resumes.
+		if c.Key != fence {
 			c.Most = min(c.Most+terms.Seq(r.Margin), terms.MaxSeq)
 		}
 		return to.AddSteps(ctx, replay(target, issued, c.Most, gaps))

@@ -1,4 +1,3 @@
-// Package backups implements seqctl's disaster recovery commands: backup, verify, restore and
-// reopen. Restoring and reopening add a safety margin to all counters, so that numbers missing from
-// stale data are not issued again.
+// Package backups implements seqctl's commands backup, verify, restore and reopen. The last two add a safety
+// margin to counters, so that numbers missing from stale data are not issued again.
 package backups

@@ -17,25 +17,15 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
-// closedForRestore is the reason that --close gives. Such a Set has lost nothing.
-const closedForRestore = "a backup is being restored"
-
-// hasLostData reports whether a Set's counters are missing or stale.
-func hasLostData(s *answers.Set) bool { return s.Closed != "" && s.Closed != closedForRestore }
-
 // makePlan decides what to load, and verifies it. It runs before any counter is advanced.
 func (r *restoring) makePlan(ctx context.Context, survey *recovery.Survey, table *client.Table) (err error) {
-	q := recovery.Request{Cluster: table.Cluster, Spaces: table.Spaces, Margin: terms.Seq(r.margin), Exclude: r.exclude}
-	q.PeakRate, q.Clock = peakRate(r.sets), latestClock(r.sets)
-	if !r.replacement {
-		q.ClusterID = table.ClusterID
+	q := recovery.Request{
+		Cluster: table.Cluster, ClusterID: table.ClusterID, Spaces: table.Spaces, Margin: terms.Seq(r.margin), Exclude: r.exclude,
+		PeakRate: peakRate(r.sets), Clock: latestClock(r.sets),
 	}
 	for i := range r.sets {
-		s := &r.sets[i]
-		q.Sets = append(q.Sets, recovery.TargetSet{
-			Name: s.Name, Ranges: recovery.RangesOf(table.Map.Owned(s.Name), table.Spaces),
-			Closed: r.close || s.Closed != "", Lost: hasLostData(s),
-		})
+		name := r.sets[i].Name
+		q.Sets = append(q.Sets, recovery.TargetSet{Name: name, Ranges: recovery.RangesOf(table.Map.Owned(name), table.Spaces)})
 	}
 	r.describeUse(ctx, &q, table)
 	survey.WarnOfUnmatched(table.Map.Sets...)
@@ -47,7 +37,7 @@ func (r *restoring) makePlan(ctx context.Context, survey *recovery.Survey, table
 	var spared []string
 	for i, s := range q.Sets {
 		if r.spared[s.Name], err = r.spares(ctx, &r.sets[i], s); err != nil {
-			return fmt.Errorf("set %s is open, but could not be compared with the backups: %w: nothing was changed: repeat the command when that Set can be backed up", s.Name, app.OneLine(err))
+			return fmt.Errorf("set %s could not be compared with the backups: %w: nothing was changed: repeat the command when that Set can be backed up", s.Name, app.OneLine(err))
 		}
 		if r.spared[s.Name] {
 			spared = append(spared, s.Name)
@@ -71,7 +61,7 @@ func (r *restoring) makePlan(ctx context.Context, survey *recovery.Survey, table
 			r.add(c)
 		}
 	}
-	if len(r.files) == 0 { // The closed Sets own no keys.
+	if len(r.files) == 0 { // Every Set is spared.
 		r.add(r.plan.Base)
 	}
 	return nil
@@ -79,34 +69,16 @@ func (r *restoring) makePlan(ctx context.Context, survey *recovery.Survey, table
 
 // listChanges records and names every Set that the restore changes, however many there are.
 func (r *restoring) listChanges(targets []recovery.TargetSet) {
-	var closed, open []string
 	for _, s := range targets {
 		loads := func(c *recovery.Copy) bool { return s.Ranges.Overlaps(c.Ranges()) }
-		if s.Closed {
-			closed = append(closed, s.Name)
-		} else if !r.spared[s.Name] && slices.ContainsFunc(r.plan.Load, loads) {
-			open = append(open, s.Name)
+		if !r.spared[s.Name] && slices.ContainsFunc(r.plan.Load, loads) {
+			r.changed = append(r.changed, s.Name)
 		}
 	}
-	slices.Sort(closed)
-	slices.Sort(open)
-	r.changed, r.changedOpen = slices.Concat(closed, open), open
-	if len(closed) > 0 {
-		fmt.Fprintf(r.Err, "Sets that are restored and then opened: %s\n", strings.Join(closed, ", "))
+	slices.Sort(r.changed)
+	if len(r.changed) > 0 {
+		fmt.Fprintf(r.Err, "Sets whose keys in these backups jump by the margin: %s\n", strings.Join(r.changed, ", "))
 	}
-	if len(open) > 0 && r.merge {
-		fmt.Fprintf(r.Err, "open Sets whose keys in these backups jump by the margin: %s\n", strings.Join(open, ", "))
-	}
-}
-
-// checkOpenSets refuses to advance a Set while it serves. Only opening a closed Set moves the keys that the backups
-// lack above the margin.
-func (r *restoring) checkOpenSets() error {
-	if len(r.changedOpen) == 0 || r.merge {
-		return nil
-	}
-	return fmt.Errorf("set %s is open, so keys that were first used after the backup would repeat their numbers: nothing was changed: "+
-		"pass --close if it has lost data, or --merge to advance only the keys in the backup", brief.Names(r.changedOpen))
 }
 
 // spares asks the plan whether a Set stays as it is. The restore of one Set then causes no gaps in the others.

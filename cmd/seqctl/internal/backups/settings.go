@@ -7,17 +7,11 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/operations"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/wire/rpc"
-	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
-
-var restoreStep = app.AdminCall{Interrupted: "run the restore again", See: "seqctl status"}
 
 // defaultDatabases returns the mapping that equals the default of a cluster with these spaces.
 // It lists them all, because database 0 also changes if only its space of names has moved.
@@ -66,7 +60,7 @@ func (r *restoring) noteExactSpaces() {
 	all := r.plan.Spaces
 	for _, saved := range r.settings().Spaces() {
 		at := slices.IndexFunc(all, func(s terms.Space) bool { return s.Name == saved.Name })
-		if all[at].Exact && !saved.Exact && !r.plan.Drops(saved.Name) && !r.makesOrdinary(saved) {
+		if all[at].Exact && !saved.Exact && !r.plan.Drops(saved.Name) {
 			fmt.Fprintf(r.Err, "note: space %s is ordinary in the backup, and stays exact in this cluster\n", saved.Name)
 		}
 	}
@@ -82,12 +76,7 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 		}
 	}
 	for _, saved := range r.settings().Spaces() {
-		if saved.Dropped || r.plan.Drops(saved.Name) {
-			continue
-		}
-		// Restore settings only for a new cluster or a newly added space. An existing space may
-		// have been reconfigured since the backup.
-		if !r.takesSettings() && !slices.Contains(r.Spaces, saved.Name) {
+		if !slices.Contains(r.Spaces, saved.Name) { // An existing space may have been reconfigured since the backup.
 			continue
 		}
 		if saved.MaxJump != 0 {
@@ -105,71 +94,19 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 				return fmt.Errorf("make space %s exact: %w", saved.Name, err)
 			}
 		}
-		if r.makesOrdinary(saved) {
-			if err := r.switchToOrdinary(ctx, saved.Name); err != nil {
-				return fmt.Errorf("make space %s ordinary: %w", saved.Name, err)
-			}
-		}
 	}
 	return nil
 }
 
-// makesOrdinary reports whether a space gets the backup's ordinary kind. Only conv does, because a new
-// cluster has it exact by default. Any other space is exact because an operator has declared it so.
-func (r *restoring) makesOrdinary(saved terms.Space) bool {
-	return saved.Name == terms.GeneratorSpace && !saved.Exact && r.takesSettings()
-}
-
-// switchToOrdinary makes no request for a space that is ordinary already.
-func (r *restoring) switchToOrdinary(ctx context.Context, name string) error {
-	if !slices.ContainsFunc(r.sets, func(s answers.Set) bool { return slices.Contains(s.Said.ExactSpaces, name) }) {
-		return nil
-	}
-	_, err := operations.SetExact(ctx, r.App, name, false)
-	return err
-}
-
-// turnsLoginsOff reports whether the restore may replace the cluster's users by an empty list. Stale stores
-// take the backup's list if it is newer.
-func (r *restoring) turnsLoginsOff(ctx context.Context) bool {
-	saved := r.settings().Users
-	opensDirectory := slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Said.Directory && (r.close || s.Closed != "") })
-	if !r.sameCluster || !opensDirectory || len(saved.List) > 0 || saved.Version == 0 {
-		return false
-	}
-	now, err := app.Ask(ctx, r.App, restoreStep, (*rpc.AdminConn).UserList, &seqpb.UserListRequest{})
-	return err != nil || len(now.Users) > 0
-}
-
-func (r *restoring) takesSettings() bool { return r.replacement || !r.sameCluster && r.close }
-
-// settings returns the metadata that supplies the spaces' settings, the users and the cutover.
+// settings returns the metadata that supplies the spaces' settings.
 func (r *restoring) settings() *state.Meta { return r.plan.Base.Meta }
-
-// resumeCutover resumes a migration from Redis that was in progress when the backup was taken. It
-// runs before the new cluster starts serving.
-func (r *restoring) resumeCutover(ctx context.Context) error {
-	c := r.settings().Users.Cutover
-	if c == nil || !r.takesSettings() {
-		return nil
-	}
-	running, err := app.Ask(ctx, r.App, restoreStep, (*rpc.AdminConn).CutoverGet, &seqpb.CutoverGetRequest{})
-	if err == nil && running.Cutover.GetId() != c.ID {
-		err = operations.BeginCutover(ctx, r.App, restoreStep, c)
-	}
-	if err != nil {
-		return fmt.Errorf("resume the cutover from %s: %w", c.Addr, err)
-	}
-	r.Cutover = c.Addr
-	return nil
-}
 
 func (r *restoring) reportSettings() {
 	saved := r.settings().Users
-	if len(saved.List) > 0 && r.Users == 0 {
-		fmt.Fprintln(r.Err, "note: the cluster keeps its own user list; the backup's is restored only into a closed cluster with an older one")
+	if len(saved.List) > 0 {
+		fmt.Fprintln(r.Err, "note: the cluster keeps its own user list")
 	}
-	if saved.Cutover != nil && r.Cutover == "" {
+	if saved.Cutover != nil {
 		fmt.Fprintf(r.Err, "note: the backup has a cutover from %s, but the cluster keeps its own cutover state: see seqctl cutover\n", saved.Cutover.Addr)
 	}
 	if r.JSON() {
@@ -177,11 +114,5 @@ func (r *restoring) reportSettings() {
 	}
 	for _, name := range r.Spaces {
 		fmt.Fprintf(&r.Out, "space %s restored\n", name)
-	}
-	if r.Users > 0 {
-		fmt.Fprintf(&r.Out, "%d users restored with their tokens\n", r.Users)
-	}
-	if r.Cutover != "" {
-		fmt.Fprintf(&r.Out, "cutover from %s resumed\n", r.Cutover)
 	}
 }

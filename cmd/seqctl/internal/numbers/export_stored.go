@@ -99,10 +99,10 @@ func (ex *exporting) addUnlisted(ctx context.Context) error {
 		warn(ex.App, "counters that the key list lacks are left out, and could not be counted: %v", app.OneLine(err))
 	case ex.all && floor > 0:
 		return fmt.Errorf("after a restore, keys without a counter may have issued numbers up to %d, which no table can express: "+
-			"use seqctl backup and seqctl restore --close, or list every key with --keys and omit --all", floor)
+			"use seqctl backup and recover from that file, or list every key with --keys and omit --all", floor)
 	case floor > 0:
 		warn(ex.App, "left out %d counters that the key list lacks; after a restore, keys without a counter may have issued numbers up to %d too: "+
-			"seqctl backup and seqctl restore --close move all of them", count, floor)
+			"a recovery from a backup moves all of them", count, floor)
 	case !ex.all && count > 0:
 		warn(ex.App, "left out %d counters that the key list lacks, and that would restart at 1: --all includes them", count)
 	case ex.all && others > 0 && !ex.keys.spaceGiven:

@@ -142,6 +142,9 @@ disruption budgets do not apply to it. So refuse an upgrade that could take the 
     {{- if eq .name (print "SEQ_" (upper $key)) }}{{ fail (printf "extraEnv: %s overrides a setting of the chart: see values.yaml" .name) }}{{ end }}
   {{- end }}
 {{- end }}
+{{- if hasKey .Values.config "found_closed" }}
+  {{- fail "the setting found_closed no longer exists: remove it from your values, or pass --set config.found_closed=null" }}
+{{- end }}
 {{- $config := dict "data" "/var/lib/seqsvr/data/node" "backup_dir" "/var/lib/seqsvr/backups/node" "arena_max_mb" (int .Values.arenaMB) "log_format" "json" }}
 {{- $config = merge $config (ternary (dict "insecure" true) (dict "tls_dir" "/etc/seqsvr-tls" "initial_admin" "admin") .Values.insecure) }}
 {{- if not (include "seqsvr.hasSleepAction" .) }}{{ $_ := set $config "stop_linger" (print (include "seqsvr.stopDelay" .) "s") }}{{ end }}

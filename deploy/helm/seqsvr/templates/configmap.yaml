@@ -20,14 +20,11 @@ data:
   {{ $pod }}.yaml: |
     node: {{ $pod }}
     advertise_host: {{ $pod }}.{{ $domain }}
+    {{- /* A single pod lists itself too. Without data, it then starts closed instead of exiting, so that it can be opened. */}}
     {{- if lt . (len $peers) }}
     peers: {{ toJson $peers }}
     {{- else }}
     join: {{ without $hosts (index $hosts .) | toJson }}
-    {{- end }}
-    {{- /* Without data, a single node would exit. It must start closed, so that it can be opened or restored. */}}
-    {{- if and (eq (len $hosts) 1) (not (hasKey $.Values.config "found_closed")) (not $.Values.config.directory) }}
-    found_closed: true
     {{- end }}
     {{- include "seqsvr.config" $ | nindent 4 }}
   {{- end }}

@@ -21,16 +21,7 @@ spec:
       labels: {{ merge (include "seqsvr.labels" . | fromYaml) (include "seqsvr.clusterSelector" . | fromYaml) (.Values.podLabels | default dict) | toJson }}
       annotations: {{ merge (dict "checksum/config" (include "seqsvr.config" . | sha256sum)) .Values.podAnnotations | toJson }}
     spec:
-      automountServiceAccountToken: false
-      {{- with .Values.serviceAccountName }}
-      serviceAccountName: {{ quote . }}
-      {{- end }}
-      enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-      priorityClassName: {{ .Values.priorityClassName | quote }}
-      imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
+      {{- include "seqsvr.podSettings" . | nindent 6 }}
       affinity:
         podAntiAffinity:
           {{- if .Values.antiAffinity.required }}
@@ -53,11 +44,8 @@ spec:
           {{- end }}
           labelSelector: {{ toJson $apart.labelSelector }}
       {{- end }}
-      securityContext: {{ include "seqsvr.podSecurityContext" . }}
       containers:
         - name: seqsvr
-          image: {{ include "seqsvr.image" . }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [run]
           env:
             - name: POD_NAME
@@ -74,10 +62,6 @@ spec:
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
-          {{- with .Values.backupSecretName }}
-          envFrom:
-            - secretRef: {name: {{ quote . }}}
-          {{- end }}
           ports:
             - {name: client, containerPort: 7100}
             - {name: http, containerPort: 7180}
@@ -102,38 +86,9 @@ spec:
             preStop:
               sleep: {seconds: {{ include "seqsvr.stopDelay" . }}}
           {{- end }}
-          resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: data, mountPath: /var/lib/seqsvr/data}
-            - {name: backups, mountPath: /var/lib/seqsvr/backups}
-            - {name: arena, mountPath: /dev/shm}
-            - {name: tmp, mountPath: /tmp}
-            - {name: config, mountPath: /etc/seqsvr, readOnly: true}
-            {{- if .Values.tls.secretName }}
-            - {name: tls, mountPath: /etc/seqsvr-tls, readOnly: true}
-            {{- end }}
-            {{- range .Values.extraVolumeMounts }}
-            - {{ toJson . }}
-            {{- end }}
+          {{- include "seqsvr.containerSettings" . | nindent 10 }}
       volumes:
-        # An emptyDir outlives a crashed container.
-        - name: arena
-          emptyDir: {medium: Memory, sizeLimit: {{ add .Values.arenaMB 64 }}Mi}
-        - name: tmp
-          emptyDir: {}
-        - name: config
-          configMap: {name: {{ .Release.Name | quote }}}
-        {{- with .Values.tls.secretName }}
-        - name: tls
-          secret: {secretName: {{ quote . }}, defaultMode: 0440}
-        {{- end }}
-        {{- range .Values.extraVolumes }}
-        - {{ toJson . }}
-        {{- end }}
+        {{- include "seqsvr.volumes" . | nindent 8 }}
   volumeClaimTemplates:
     {{- range $name, $volume := .Values.persistence }}
     - metadata: {name: {{ $name }}}

@@ -65,13 +65,6 @@ var serviceMethods = map[string]kitex.MethodInfo{
 		false,
 		kitex.WithStreamingMode(kitex.StreamingServer),
 	),
-	"CloseSet": kitex.NewMethodInfo(
-		closeSetHandler,
-		newCloseSetArgs,
-		newCloseSetResult,
-		false,
-		kitex.WithStreamingMode(kitex.StreamingUnary),
-	),
 	"ReopenSet": kitex.NewMethodInfo(
 		reopenSetHandler,
 		newReopenSetArgs,
@@ -962,117 +955,6 @@ func (p *BackupResult) GetResult() interface{} {
 	return p.Success
 }
 
-func closeSetHandler(ctx context.Context, handler interface{}, arg, result interface{}) error {
-	switch s := arg.(type) {
-	case *streaming.Args:
-		st := s.Stream
-		req := new(seqpb.CloseSetRequest)
-		if err := st.RecvMsg(req); err != nil {
-			return err
-		}
-		resp, err := handler.(seqpb.Admin).CloseSet(ctx, req)
-		if err != nil {
-			return err
-		}
-		return st.SendMsg(resp)
-	case *CloseSetArgs:
-		success, err := handler.(seqpb.Admin).CloseSet(ctx, s.Req)
-		if err != nil {
-			return err
-		}
-		realResult := result.(*CloseSetResult)
-		realResult.Success = success
-		return nil
-	default:
-		return errInvalidMessageType
-	}
-}
-func newCloseSetArgs() interface{} {
-	return &CloseSetArgs{}
-}
-
-func newCloseSetResult() interface{} {
-	return &CloseSetResult{}
-}
-
-type CloseSetArgs struct {
-	Req *seqpb.CloseSetRequest
-}
-
-func (p *CloseSetArgs) Marshal(out []byte) ([]byte, error) {
-	if !p.IsSetReq() {
-		return out, nil
-	}
-	return proto.Marshal(p.Req)
-}
-
-func (p *CloseSetArgs) Unmarshal(in []byte) error {
-	msg := new(seqpb.CloseSetRequest)
-	if err := proto.Unmarshal(in, msg); err != nil {
-		return err
-	}
-	p.Req = msg
-	return nil
-}
-
-var CloseSetArgs_Req_DEFAULT *seqpb.CloseSetRequest
-
-func (p *CloseSetArgs) GetReq() *seqpb.CloseSetRequest {
-	if !p.IsSetReq() {
-		return CloseSetArgs_Req_DEFAULT
-	}
-	return p.Req
-}
-
-func (p *CloseSetArgs) IsSetReq() bool {
-	return p.Req != nil
-}
-
-func (p *CloseSetArgs) GetFirstArgument() interface{} {
-	return p.Req
-}
-
-type CloseSetResult struct {
-	Success *seqpb.CloseSetReply
-}
-
-var CloseSetResult_Success_DEFAULT *seqpb.CloseSetReply
-
-func (p *CloseSetResult) Marshal(out []byte) ([]byte, error) {
-	if !p.IsSetSuccess() {
-		return out, nil
-	}
-	return proto.Marshal(p.Success)
-}
-
-func (p *CloseSetResult) Unmarshal(in []byte) error {
-	msg := new(seqpb.CloseSetReply)
-	if err := proto.Unmarshal(in, msg); err != nil {
-		return err
-	}
-	p.Success = msg
-	return nil
-}
-
-func (p *CloseSetResult) GetSuccess() *seqpb.CloseSetReply {
-	if !p.IsSetSuccess() {
-		return CloseSetResult_Success_DEFAULT
-	}
-	return p.Success
-}
-
-func (p *CloseSetResult) SetSuccess(x interface{}) {
-	p.Success = x.(*seqpb.CloseSetReply)
-}
-
-func (p *CloseSetResult) IsSetSuccess() bool {
-	return p.Success != nil
-}
-
-func (p *CloseSetResult) GetResult() interface{} {
-	return p.Success
-}
-
 func reopenSetHandler(ctx context.Context, handler interface{}, arg, result interface{}) error {
 	switch s := arg.(type) {
 	case *streaming.Args:
@@ -1506,16 +1388,6 @@ func (p *Calls) Backup(ctx context.Context, req *seqpb.BackupRequest) (Admin_Bac
 		return nil, err
 	}
 	return stream, nil
-}
-
-func (p *Calls) CloseSet(ctx context.Context, Req *seqpb.CloseSetRequest) (r *seqpb.CloseSetReply, err error) {
-	var _args CloseSetArgs
-	_args.Req = Req
-	var _result CloseSetResult
-	if err = p.c.Call(ctx, "CloseSet", &_args, &_result); err != nil {
-		return
-	}
-	return _result.GetSuccess(), nil
 }
 
 func (p *Calls) ReopenSet(ctx context.Context, Req *seqpb.ReopenSetRequest) (r *seqpb.ReopenSetReply, err error) {

@@ -22,7 +22,6 @@ type Client interface {
 	AddStore(ctx context.Context, Req *seqpb.AddStoreRequest, callOptions ...callopt.Option) (r *seqpb.StoreChangeReply, err error)
 	RemoveStore(ctx context.Context, Req *seqpb.RemoveStoreRequest, callOptions ...callopt.Option) (r *seqpb.StoreChangeReply, err error)
 	Backup(ctx context.Context, Req *seqpb.BackupRequest, callOptions ...callopt.Option) (stream Admin_BackupClient, err error)
-	CloseSet(ctx context.Context, Req *seqpb.CloseSetRequest, callOptions ...callopt.Option) (r *seqpb.CloseSetReply, err error)
 	ReopenSet(ctx context.Context, Req *seqpb.ReopenSetRequest, callOptions ...callopt.Option) (r *seqpb.ReopenSetReply, err error)
 	SetLease(ctx context.Context, Req *seqpb.SetLeaseRequest, callOptions ...callopt.Option) (r *seqpb.SetLeaseReply, err error)
 	Restart(ctx context.Context, Req *seqpb.RestartRequest, callOptions ...callopt.Option) (r *seqpb.RestartReply, err error)
@@ -108,11 +107,6 @@ func (p *kAdminClient) RemoveStore(ctx context.Context, Req *seqpb.RemoveStoreRe
 func (p *kAdminClient) Backup(ctx context.Context, Req *seqpb.BackupRequest, callOptions ...callopt.Option) (stream Admin_BackupClient, err error) {
 	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
 	return p.Calls.Backup(ctx, Req)
-}
-
-func (p *kAdminClient) CloseSet(ctx context.Context, Req *seqpb.CloseSetRequest, callOptions ...callopt.Option) (r *seqpb.CloseSetReply, err error) {
-	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
-	return p.Calls.CloseSet(ctx, Req)
 }
 
 func (p *kAdminClient) ReopenSet(ctx context.Context, Req *seqpb.ReopenSetRequest, callOptions ...callopt.Option) (r *seqpb.ReopenSetReply, err error) {

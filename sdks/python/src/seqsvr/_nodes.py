@@ -181,7 +181,7 @@ class Nodes:
 
     def wrong_cluster(self) -> RefusedError:
         problem = f"the client's addresses lead to the cluster with ID {self.other_cluster}, not {self.cluster_id}"
-        remedy = "correct the addresses; if the cluster was rebuilt, restart this program with the new cluster ID"
+        remedy = "correct the addresses; if the cluster was replaced, restart this program with the new cluster ID"
         return RefusedError("wrong_cluster", f"{problem}: {remedy}")
 
 

@@ -440,7 +440,7 @@ final class Cluster {
         }
         seedCheck.suspect(Threads.now()); // The next vote may find that the addresses have been corrected.
         String problem = "the client's addresses lead to the cluster with ID " + other + ", not " + clusterId;
-        String remedy = "correct the addresses; if the cluster was rebuilt, restart this program with the new cluster ID";
+        String remedy = "correct the addresses; if the cluster was replaced, restart this program with the new cluster ID";
         throw new Failure("wrong_cluster", problem + ": " + remedy, 409, false);
     }
 

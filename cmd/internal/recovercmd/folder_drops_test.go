@@ -1,4 +1,4 @@
-package main
+package recovercmd
 
 import (
 	"fmt"
@@ -12,12 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/fixtures"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -117,8 +115,7 @@ func dropsIn(plan string) (names []string) {
 	return names
 }
 
-// follow repeats a command as its refusals advise. Only a forked history may cause any. It returns nil if the command
-// defers to seqctl restore.
+// follow repeats a command as its refusals advise. Only a forked history may cause any.
 func (h *dropHistory) follow(name string, command func(*attempt) (string, error)) *attempt {
 	a := &attempt{source: h.dir}
 	for {
@@ -126,9 +123,6 @@ func (h *dropHistory) follow(name string, command func(*attempt) (string, error)
 			break
 		}
 		advised := advisedExclusion.FindAllStringSubmatch(a.err.Error(), -1)
-		if h.forked && name == "recover" && advised == nil {
-			return nil
-		}
 		if a.refusals++; !h.forked || advised == nil || a.refusals > 5 {
 			h.Fatalf("%s: %+v", name, a)
 		}
@@ -147,90 +141,44 @@ func (h *dropHistory) follow(name string, command func(*attempt) (string, error)
 	return a
 }
 
-func startAwaitingRestore(t *testing.T, name string) (server string) {
-	c, err := cluster.Start(cluster.Options{
-		Name: name, Dir: cluster.MemoryDir(t), Stores: 1, Allocs: 1, Sections: 4, LeaseTTL: time.Second,
-		Store: func(c *node.StoreConfig) { c.FoundClosed = true },
-	})
-	testenv.Must(t, err)
-	t.Cleanup(c.Kill)
-	return c.Endpoints().RPC
-}
-
 func (h *dropHistory) expectDropped(command string, a *attempt, spaces []terms.Space) {
 	if got := slices.Sorted(slices.Values(terms.DroppedNames(spaces))); !slices.Equal(got, dropsIn(a.out)) {
 		h.Fatalf("%s has dropped %q, unlike its plan: %+v", command, got, a)
 	}
 }
 
-// checkAgreement runs the three commands. Unless complete is set, the restore stops at its confirmation.
-func (h *dropHistory) checkAgreement(server string, complete bool) {
-	margin := fmt.Sprint("--margin=", folderMargin)
-	verified := h.follow("verify", h.seqctl("verify", server, margin))
-	restore := h.seqctl("restore", server, margin, fmt.Sprint("--yes=", complete))
-	restored := h.follow("restore", func(a *attempt) (string, error) {
-		out, err := restore(a)
-		if !complete && strings.Contains(fmt.Sprint(err), "--yes") {
-			err = nil
-		}
-		return out, err
-	})
-	if !slices.Equal(verified.exclude, restored.exclude) || !slices.Equal(dropsIn(verified.out), dropsIn(restored.out)) {
-		h.Fatalf("verify and restore disagree:\n%+v\n%+v", verified, restored)
-	}
-	if complete {
-		var sdk *client.Client
-		testenv.EventuallySucceeds(h, time.Minute, func() (err error) { // The AllocSvr learns the users a moment later.
-			sdk, err = client.Dial(h.Context(), []string{server}, client.WithToken(modelToken))
-			return err
-		})
-		defer sdk.Close()
-		h.expectDropped("restore", restored, sdk.Routes().Spaces)
-	}
-
-	m := &machine{t: h, data: filepath.Join(cluster.MemoryDir(h), "data"), holds: map[string]counters{}}
-	recovered := h.follow("recover", func(a *attempt) (string, error) {
-		return m.recover(folderMargin, []string{a.source}, a.exclude)
-	})
-	if recovered != nil {
-		m.run(func(st *state.State, _ *disk.Store) { h.expectDropped("recover", recovered, st.Spaces()) })
-	}
-}
-
-func TestVerifyRestoreAndRecoverAgreeOnDrops(t *testing.T) {
+func TestVerifyAndRecoverKeepTheDrops(t *testing.T) {
 	testenv.Slow(t)
-	shared := startAwaitingRestore(t, "c")
 	for seed := range uint64(120) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			server, complete := shared, seed%30 == 0
-			if complete {
-				server = startAwaitingRestore(t, "c")
-			}
-			playDrops(t, seed).checkAgreement(server, complete)
+			h := playDrops(t, seed)
+			h.follow("verify", h.verify())
+			m := &machine{t: h, data: filepath.Join(cluster.MemoryDir(h), "data"), holds: map[string]counters{}}
+			recovered := h.follow("recover", func(a *attempt) (string, error) {
+				return m.recover(folderMargin, []string{a.source}, a.exclude)
+			})
+			m.run(func(st *state.State, _ *disk.Store) { h.expectDropped("recover", recovered, st.Spaces()) })
 		})
 	}
 }
 
-func TestVerifyRestoreAndRecoverAcceptTheBackupsOfEarlierReleases(t *testing.T) {
+func TestVerifyAndRecoverAcceptTheBackupsOfEarlierReleases(t *testing.T) {
 	testenv.Long(t)
 	for _, name := range fixtures.Names(t, "format[3-9]*-stopped") {
 		t.Run(name, func(t *testing.T) {
 			h, dir := &history{T: t, dir: t.TempDir()}, fixtures.Extract(t, name)
-			retireAddresses(t, dir)
 			for _, file := range []string{"backup.s1", "backup.s2"} {
 				testenv.Must(t, os.Rename(filepath.Join(dir, file), filepath.Join(h.dir, file)))
 			}
-			margin, folder := fmt.Sprint("--margin=", folderMargin), &attempt{source: h.dir}
-			plan, err := h.seqctl("verify", "127.0.0.1:1", margin)(folder)
+			plan, err := h.verify()(&attempt{source: h.dir})
 			testenv.Must(t, err)
 			clusterName := regexp.MustCompile(`plan for cluster (\S+)`).FindStringSubmatch(plan)[1]
-			_, err = h.seqctl("restore", startAwaitingRestore(t, clusterName), margin, "--yes")(folder)
-			testenv.Must(t, err)
-			data := filepath.Join(cluster.MemoryDir(t), "data")
-			m := &machine{t: t, cluster: clusterName, data: data, holds: map[string]counters{}}
-			_, err = m.recover(folderMargin, []string{h.dir}, nil)
-			testenv.Must(t, err)
+			for _, set := range []string{"s1", "s2"} {
+				m := &machine{t: t, cluster: clusterName, set: set, data: filepath.Join(cluster.MemoryDir(t), "data"), holds: map[string]counters{}}
+				_, err = m.recover(folderMargin, []string{h.dir}, nil)
+				testenv.Must(t, err)
+			}
 		})
 	}
 }

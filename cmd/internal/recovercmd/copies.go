@@ -1,4 +1,4 @@
-package main
+package recovercmd
 
 import (
 	"cmp"
@@ -17,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
@@ -24,13 +25,13 @@ import (
 )
 
 // plan surveys every copy that this node can see, and decides which to merge.
-func (r *recovering) plan(ctx context.Context, survey *recovery.Survey) (*recovery.Plan, error) {
+func (r *Recovery) plan(ctx context.Context, survey *recovery.Survey) (*recovery.Plan, error) {
 	if err := survey.AddNamed(ctx, r.backups); err != nil {
 		return nil, err
 	}
-	q := recovery.Request{Cluster: r.Store.Cluster, Recover: r.Store.Set, Margin: terms.Seq(r.margin), Exclude: r.exclude}
+	q := recovery.Request{Cluster: r.store.Cluster, Recover: r.store.Set, Sections: r.store.Sections, Margin: terms.Seq(r.margin), Exclude: r.exclude}
 	ownErr := r.addOwnData(ctx, survey, &q)
-	for _, folder := range []string{r.Store.BackupDir, r.Store.BackupURL} {
+	for _, folder := range []string{r.store.BackupDir, r.store.BackupURL} {
 		if folder == "" {
 			continue
 		}
@@ -38,26 +39,45 @@ func (r *recovering) plan(ctx context.Context, survey *recovery.Survey) (*recove
 			return nil, err
 		}
 	}
-	survey.WarnOfUnmatched(r.Store.Data)
+	survey.WarnOfUnmatched(r.store.Data, r.store.Set)
 	if len(r.backups) == 0 && ownErr != nil {
-		return nil, fmt.Errorf("the data in %s cannot be recovered: %w: %s", r.Store.Data, ownErr, r.adviseBackup(survey))
+		if !q.LacksBackup() || len(r.store.Directory) > 0 || survey.HasBackup() {
+			return nil, fmt.Errorf("the data in %s cannot be recovered: %w: %s", r.store.Data, ownErr, r.adviseBackup(survey))
+		}
+		empty, err := r.emptyCluster()
+		if err != nil {
+			return nil, err
+		}
+		survey.Copies, q.ClusterID = append(survey.Copies, empty), empty.ID()
 	}
 	dialer, err := r.dialer()
 	if err != nil {
 		return nil, err
 	}
-	r.others.dialer = dialer
+	r.others = survivors{dialer: dialer, directory: r.store.Directory}
 	q.Survivors = func(base *recovery.Copy, all []*recovery.Copy) []*state.Meta { return r.others.ask(ctx, base, all) }
-	return recovery.Prepare(ctx, survey, q, r.Store.Data)
+	return recovery.Prepare(ctx, survey, q, r.store.Data)
+}
+
+// emptyCluster returns the data that the settings would give a new cluster.
+func (r *Recovery) emptyCluster() (*recovery.Copy, error) {
+	c, st := r.store, state.New(state.NewMapKeys())
+	g := state.Genesis{Cluster: c.Cluster, ClusterID: c.ClusterID, Set: c.Set, Sections: c.Sections, Spaces: c.SpaceList, Lease: c.LeaseTTL}
+	for _, command := range storesvr.NewClusterCommands(g, c.InitialAdmin) {
+		if rep := st.Apply(st.Applied+1, command); rep.Refusal != state.OK {
+			return nil, fmt.Errorf("the settings do not make a cluster: %v: %s", rep.Refusal, rep.Detail)
+		}
+	}
+	return recovery.EmptyCopy(&st.Meta, c.Set, c.Sections), nil
 }
 
 // adviseBackup names all flags that a recovery without the node's own data needs, so that the next attempt succeeds.
-func (r *recovering) adviseBackup(survey *recovery.Survey) string {
-	flags := "--backup " + shell.Quote(cmp.Or(r.Store.BackupURL, r.Store.BackupDir, "FILE"))
-	if slices.ContainsFunc(survey.Copies, func(c *recovery.Copy) bool { return c.Name == r.Store.Data && c.Err != nil }) {
-		flags += " " + recovery.Flag(r.Store.Data)
+func (r *Recovery) adviseBackup(survey *recovery.Survey) string {
+	flags := "--backup " + shell.Quote(cmp.Or(r.store.BackupURL, r.store.BackupDir, "FILE"))
+	if slices.ContainsFunc(survey.Copies, func(c *recovery.Copy) bool { return c.Name == r.store.Data && c.Err != nil }) {
+		flags += " " + recovery.Flag(r.store.Data)
 	}
-	return "use another node, or the newest backups, as in " + flags
+	return "use another node, or the newest backups, as in " + flags + "; if there are none, follow " + status.NoBackupRunbook
 }
 
 // workingCopy matches the directory in which a store's files are read.
@@ -70,8 +90,8 @@ func describeDamage(err error) error {
 
 // addOwnData adds the node's data directory to the survey, and its cluster ID to q. It returns an error if
 // a recovery needs another copy besides.
-func (r *recovering) addOwnData(ctx context.Context, survey *recovery.Survey, q *recovery.Request) error {
-	dir := r.Store.Data
+func (r *Recovery) addOwnData(ctx context.Context, survey *recovery.Survey, q *recovery.Request) error {
+	dir := r.store.Data
 	if survey.Excludes(dir) {
 		return errors.New("it is excluded")
 	}
@@ -114,10 +134,10 @@ func hasStoreFiles(dir string) bool {
 }
 
 // merge writes each key's maximum to mergedFile.
-func (r *recovering) merge(ctx context.Context, out io.Writer, settings *state.Meta, all []*recovery.Copy) (
+func (r *Recovery) merge(ctx context.Context, out io.Writer, settings *state.Meta, all []*recovery.Copy) (
 	merged *recovery.Merged, err error,
 ) {
-	if err := backup.File(filepath.Join(r.Store.Data, mergedFile), func(w io.Writer) error {
+	if err := backup.File(filepath.Join(r.store.Data, mergedFile), func(w io.Writer) error {
 		// A rebuild skips the header line.
 		if _, err := fmt.Fprintln(w, "merged copies"); err != nil {
 			return err

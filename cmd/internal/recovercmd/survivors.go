@@ -1,6 +1,7 @@
-package main
+package recovercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,9 +23,11 @@ import (
 // which can be large.
 const survivorTimeout = 20 * time.Second
 
-// survivors talks to the other Sets while the first Set is recovered.
+// survivors talks to the other Sets.
 type survivors struct {
 	dialer rpc.Dialer
+	// directory has the addresses of the first Set according to the settings, if another Set is recovered.
+	directory []string
 	// leaders has the address at which each Set has answered.
 	leaders map[string]string
 }
@@ -37,9 +40,13 @@ type survivor struct {
 
 // ask returns the metadata of every other Set that a copy knows of, or that such a Set knows of.
 func (s *survivors) ask(ctx context.Context, base *recovery.Copy, all []*recovery.Copy) (found []*state.Meta) {
-	s.dialer.Token = func() string { return base.Meta.Users.Key }
+	key := base.Meta.Users.Key
+	for _, c := range all { // The base may be older than the first user.
+		key = cmp.Or(key, c.Meta.Users.Key)
+	}
+	s.dialer.Token = func() string { return key }
 	s.leaders = map[string]string{}
-	var unasked []string
+	unasked := slices.Clone(s.directory)
 	known := map[string]bool{}
 	learn := func(m *state.Meta) {
 		for _, addr := range storesOutside(base.Set, m) {
@@ -53,7 +60,7 @@ func (s *survivors) ask(ctx context.Context, base *recovery.Copy, all []*recover
 		learn(c.Meta)
 	}
 	for len(unasked) > 0 {
-		answers := askWithin(ctx, survivorTimeout, unasked, s.readMeta)
+		answers := askAll(ctx, survivorTimeout, unasked, s.readMeta)
 		unasked = nil
 		for _, answer := range answers {
 			g := &answer.meta.Genesis

@@ -1,4 +1,4 @@
-package main
+package recovercmd
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -38,10 +39,10 @@ func (m *machine) ageTable(by time.Duration) string {
 	return exported.UTC().Format(time.RFC3339)
 }
 
-// machineWithBackup has lost its data. In its backup, uid 0 is at 60 with 100 more reserved, and uid 1 at 7.
+// machineWithBackup has lost its data. In its backup, uid 0 is at 60, and uid 1 at 7.
 func machineWithBackup(t *testing.T, commands ...state.Command) (m *machine, backup []string) {
 	m = newMachine(t, cluster.MemoryDir(t))
-	m.advance(0, 60, 100)
+	m.advance(0, 60, 0)
 	m.advance(1, 7, 0)
 	m.apply(commands...)
 	backup = []string{m.backUp(false)}
@@ -64,7 +65,7 @@ func TestRecoveryContinuesFromTheGreaterOfFileAndBackup(t *testing.T) {
 		"accepted differences":   {file: "0,59\n", flags: []string{"--accept", "2"}, want: counters{60, 7}, says: "1 behind, and 1 absent"},
 		"UTF-16":                 {file: "\xff\xfe0\x00,\x006\x001\x00\r\x00\n\x001\x00,\x007\x00\r\x00\n\x00", want: counters{61, 7}},
 		"the next numbers":       {file: "uid,n\n0,62\n1,8\n", flags: []string{"--next-column", "n"}, want: counters{61, 7}},
-		"exactly the margin":     {file: "0,5160\n1,7\n2,5000\n", want: counters{5160, 7, 5000}},
+		"exactly the margin":     {file: "0,5060\n1,7\n2,5000\n", want: counters{5060, 7, 5000}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, backup := machineWithBackup(t)
@@ -85,7 +86,7 @@ func TestRecoveryContinuesFromTheGreaterOfFileAndBackup(t *testing.T) {
 
 func TestRecoveryRaisesTheDataOfAnOlderReleaseAndTakesAFile(t *testing.T) {
 	m := newMachine(t, cluster.MemoryDir(t))
-	m.advance(0, 60, 100)
+	m.advance(0, 60, 0)
 	m.run(func(st *state.State, _ *disk.Store) { st.Version = 2 })
 	backup := []string{m.backUp(false)}
 	m.lose(m.data)
@@ -112,20 +113,20 @@ func TestRecoveryRefusesALikelyWrongFileAndChangesNothing(t *testing.T) {
 		"only a header":     {file: "uid,last_seq\n", flags: []string{"--accept", "2"}, says: "last.csv"},
 		"cut within a row":  {file: "1,7\n0,6", says: "line break"},
 		"cut after a row":   {file: "0,60\n", says: "lacks 1 keys that have issued numbers (uid 1 has no row in the file and 7 in the backup)"},
-		"outdated":          {file: "0,59\n1,7\n", says: "behind the backup for 1 keys (uid 0 has 59 in the file and 60 to 160 in the backup)"},
+		"outdated":          {file: "0,59\n1,7\n", says: "behind the backup for 1 keys (uid 0 has 59 in the file and 60 in the backup)"},
 		"another count":     {file: "0,59\n1,7\n", flags: []string{"--accept", "1000"}, says: "pass --accept 1,"},
 		"another space":     {file: "7,1\n8,1\n", says: "lacks 2 keys"},
 		"names":             {file: good + "alice:bob,3\n", says: "line 3"},
 		"an invalid number": {file: good + "2,NULL\n", says: "line 3"},
 		"a column of times": {file: "0,1798761600\n1,1798761601\n", says: "pass --margin 1798761594"},
 		"above the margin":  {file: good + "2,5001\n", says: "pass --margin 5001"},
-		"an unknown space":  {file: good, flags: []string{"--counters", "chat=main.go"}, says: "no such space"},
-		"the generators":    {file: good, flags: []string{"--counters", "conv=main.go"}, says: "ID generators"},
-		"a space twice":     {file: good, flags: []string{"--counters", "uid=main.go"}, says: "twice"},
+		"an unknown space":  {file: good, flags: []string{"--counters", "chat=recover.go"}, says: "no such space"},
+		"the generators":    {file: good, flags: []string{"--counters", "conv=recover.go"}, says: "ID generators"},
+		"a space twice":     {file: good, flags: []string{"--counters", "uid=recover.go"}, says: "twice"},
 		"no space":          {file: good, flags: []string{"--counters", "last.csv"}, says: "want SPACE=FILE"},
 		"a pipe":            {file: good, flags: []string{"--counters", "chat=-"}, says: "not a regular file"},
 		"a space of Snowflakes": {
-			file: good, flags: []string{"--counters", "ids=main.go"}, says: "Snowflake workers",
+			file: good, flags: []string{"--counters", "ids=recover.go"}, says: "Snowflake workers",
 			commands: []state.Command{
 				state.AddSpace{Space: terms.Space{Name: "ids", Kind: terms.KindName}},
 				state.SetWorkers{Space: "ids", Workers: terms.Workers{From: 0, To: 512}},
@@ -158,8 +159,33 @@ func TestRecoveryMissesAKeyThatHasOnlyAReservation(t *testing.T) {
 	}
 	m.useTable("0,50\n1,7\n")
 	out, err := m.recover(tableMargin, nil, nil)
-	if err != nil || m.holds[m.data] != (counters{50, 7}) || !strings.Contains(out, "0 keys are new, 2 ahead") {
+	if err != nil || m.holds[m.data] != (counters{10_000, 10_000}) || !strings.Contains(out, "0 keys are new, 2 ahead") {
 		t.Errorf("the counters are %v: %v\n%s", m.holds[m.data], err, out)
+	}
+}
+
+// The file may come from a database that lags, and no copy shows how much of the range was used.
+func TestInboxNeverContinuesBelowItsReservedRange(t *testing.T) {
+	for _, hasPendingMargin := range []bool{false, true} {
+		m := newMachine(t, cluster.MemoryDir(t))
+		m.advance(0, 0, 10_000)
+		m.advance(1, 0, 10_000)
+		if hasPendingMargin {
+			_, err := m.recover(tableMargin, nil, nil)
+			m.must(err)
+		}
+		m.useTable("0,100\n1,10007\n")
+		for range 2 {
+			if out, err := m.recover(tableMargin, nil, nil); err != nil || m.holds[m.data] != (counters{10_000, 10_007}) {
+				t.Fatalf("the counters are %v: %v\n%s", m.holds[m.data], err, out)
+			}
+		}
+		m.run(func(st *state.State, _ *disk.Store) {
+			want := []state.Gap{{From: 101, To: 10_000, Cause: state.CauseRestore}}
+			if gaps := st.Gaps(uidKey(st, 0)); !slices.Equal(gaps, want) || len(st.Gaps(uidKey(st, 1))) > 0 {
+				t.Errorf("the gaps are %v and %v", gaps, st.Gaps(uidKey(st, 1)))
+			}
+		})
 	}
 }
 
@@ -176,7 +202,7 @@ func TestRecoveryTakesTheSameFileAgainOnlyUntilItsKeysAreUsed(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.useTable("0,62\n1,50\n")
-	if out, err := m.recover(tableMargin, backup, nil); err != nil || m.holds[m.data] != (counters{62, 50}) {
+	if out, err := m.recover(tableMargin, backup, nil); err != nil || m.holds[m.data] != (counters{62, 10_007}) {
 		t.Errorf("the counters are %v: %v\n%s", m.holds[m.data], err, out)
 	}
 }
@@ -259,13 +285,14 @@ func TestRecoveryRefusesTheLastExportOfAnEarlierRecovery(t *testing.T) {
 			t.Errorf("lost %t: %v\n%s", lost, err, out)
 		}
 		m.useTable("0,62\n1,9\n")
-		if out, err := m.recover(tableMargin, backup, nil); err != nil || m.holds[m.data] != (counters{62, 9}) {
+		want := map[bool]counters{true: {62, 9}, false: {62, 107}}[lost]
+		if out, err := m.recover(tableMargin, backup, nil); err != nil || m.holds[m.data] != want {
 			t.Errorf("lost %t, with a new export: %v\n%s", lost, err, out)
 		}
 	}
 }
 
-// A restore of another Set sees all the backups that this one has ever made.
+// A merge of another Set's backup sees all the backups that this one has ever made.
 func TestOpenSetIsSparedAfterAnySeriesOfRecoveries(t *testing.T) {
 	testenv.Slow(t)
 	for seed := range uint64(60) {
@@ -334,8 +361,8 @@ func TestOpenSetIsSparedAfterItHasReleasedAReservation(t *testing.T) {
 	}
 }
 
-// isSpared reports whether a restore of the backups with a small margin, while another Set is closed, would leave
-// this machine's Set as it is.
+// isSpared reports whether a merge with a small margin would leave this machine's Set as it is, if the backups lay
+// next to the named one.
 func (m *machine) isSpared(backups []string) bool {
 	ctx, survey := context.Background(), &recovery.Survey{Notes: io.Discard}
 	defer survey.Close()
@@ -345,9 +372,12 @@ func (m *machine) isSpared(backups []string) bool {
 	open := recovery.TargetSet{Name: "s1", Ranges: live.Ranges()}
 	plan, err := recovery.Prepare(ctx, survey, recovery.Request{
 		Cluster: "c", ClusterID: live.ID(), Spaces: live.Meta.Spaces(), Margin: 100,
-		Sets: []recovery.TargetSet{open, {Name: "s2", Closed: true, Lost: true}},
+		Sets: []recovery.TargetSet{open},
 	}, "")
 	m.must(err)
+	for _, c := range plan.Load {
+		c.Origin = recovery.Nearby
+	}
 	spared, err := plan.Spares(ctx, open, func() (*recovery.Copy, error) { return live, nil })
 	m.must(err)
 	return spared
@@ -361,10 +391,24 @@ func TestRecoveryRefusesAFileForDataThatCannotTakeIt(t *testing.T) {
 		st.In[1] = &state.Incoming{Move: 1, Part: 1, Range: chunk, From: "s2", Phase: state.InImporting}
 	})
 	m.useTable("0,60\n")
-	const says = "were being moved"
+	const says = "start or recover the first Set"
 	if out, err := m.recover(tableMargin, []string{m.backUp(false)}, nil); err == nil || !strings.Contains(err.Error(), says) {
 		t.Errorf("got %v, want %q\n%s", err, says, out)
 	}
+}
+
+// aboveRanges raises each number to the end of the range that a backup shows for its key.
+func (m *machine) aboveRanges(numbers counters, path string) counters {
+	f, err := os.Open(path)
+	m.must(err)
+	defer f.Close()
+	_, err = backup.Read(f, func(c backup.Counter) error {
+		uid := c.Key.Position()
+		numbers[uid] = max(numbers[uid], c.Bound)
+		return nil
+	})
+	m.must(err)
+	return numbers
 }
 
 // Each history has four disasters. Some recoveries have a file, and each starts from any one backup.
@@ -397,10 +441,11 @@ func TestNoStoredNumberRepeatsInAnySeriesOfDisasters(t *testing.T) {
 				m.useTable(rows.String())
 			}
 			// The journal in backup_dir tells an old backup of the recoveries that it lacks.
-			out, err := m.recover(tableMargin, []string{backups[random.IntN(len(backups))]}, nil)
+			from := backups[random.IntN(len(backups))]
+			out, err := m.recover(tableMargin, []string{from}, nil)
 			now := m.holds[m.data]
 			repeats := slices.ContainsFunc([]int{0, 1, 2, 3}, func(uid int) bool { return now[uid] < stored[uid] })
-			if err != nil || repeats || (withFile && now != stored) {
+			if err != nil || repeats || (withFile && now != m.aboveRanges(stored, from)) {
 				t.Fatalf("seed %d, disaster %d, file %t: %v after %v: %v\n%s", seed, disaster, withFile, now, stored, err, out)
 			}
 		}

@@ -1,4 +1,4 @@
-package main
+package recovercmd
 
 import (
 	"bytes"
@@ -18,6 +18,8 @@ import (
 	"github.com/spf13/cobra"
 	"pgregory.net/rapid"
 
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
@@ -41,8 +43,8 @@ type machine struct {
 	allowLoginsOff bool
 	t              rapid.TB
 	data, backups  string
-	// cluster is the name of the cluster, if that is not c.
-	cluster string
+	// cluster and set are the names of the cluster and the Set, if those are not c and s1.
+	cluster, set string
 	// elsewhere holds the operator's backups, each in a directory of its own.
 	elsewhere string
 	// holds maps the path of each copy to its counters, also after the copy is damaged.
@@ -93,7 +95,7 @@ func uidKey(st *state.State, uid int) terms.Key {
 
 // run opens the node's data, lets use change it, and notes what it holds afterwards.
 func (m *machine) run(use func(*state.State, *disk.Store)) {
-	d, err := disk.OpenDir(m.data, disk.Identity{Cluster: cmp.Or(m.cluster, "c"), Set: "s1", Node: "n1"}, disk.Options{})
+	d, err := disk.OpenDir(m.data, disk.Identity{Cluster: cmp.Or(m.cluster, "c"), Set: cmp.Or(m.set, "s1"), Node: "n1"}, disk.Options{})
 	m.must(err)
 	defer func() { m.must(d.Close()) }()
 	st := state.New(d.State)
@@ -204,9 +206,11 @@ func (m *machine) canRun() bool {
 
 // recover runs the command, and returns what it has printed.
 func (m *machine) recover(margin recovery.MarginFlag, given, exclude []string) (string, error) {
-	r := &recovering{Combined: &config.Combined{}, backups: given, exclude: exclude, margin: margin, yes: true, noStart: true, allowLoginsOff: m.allowLoginsOff}
-	r.Store.Cluster, r.Store.Set, r.Store.Node, r.Store.RaftAdvertise = cmp.Or(m.cluster, "c"), "s1", "n1", "127.0.0.1:1"
-	r.Store.Data, r.Store.BackupDir = m.data, m.backups
+	r := OfStore(&config.StoreSvr{
+		Cluster: cmp.Or(m.cluster, "c"), Set: cmp.Or(m.set, "s1"), Node: "n1", RaftAdvertise: "127.0.0.1:1",
+		Data: m.data, BackupDir: m.backups, Sections: 4, SpaceList: terms.DefaultSpaces(),
+	})
+	r.backups, r.exclude, r.margin, r.yes, r.noStart, r.allowLoginsOff = given, exclude, margin, true, true, m.allowLoginsOff
 	var out strings.Builder
 	cmd := &cobra.Command{}
 	r.counters.Declare(cmd.Flags())
@@ -370,5 +374,49 @@ func TestRecoveryKeepsTheSpacesThatAnEarlierOneLost(t *testing.T) {
 	addSpace("orders")
 	if _, err := m.recover(1, []string{newest}, nil); err == nil || !strings.Contains(err.Error(), "has counters in space chat") {
 		t.Errorf("two spaces with one ID were merged: %v", err)
+	}
+}
+
+func TestSetWithoutAnyBackupNeedsItsNameAndAMargin(t *testing.T) {
+	m := newMachine(t, cluster.MemoryDir(t))
+	m.advance(0, 57, 0)
+	m.backUp(true)
+	m.lose(m.data)
+	if _, err := m.recover(1000, nil, []string{"s1"}); !strings.Contains(fmt.Sprint(err), "--backup "+m.backups) {
+		t.Errorf("beside a backup: %v", err)
+	}
+	m.lose(m.backups)
+	for margin, exclude := range [][]string{{"s1"}, nil} {
+		if _, err := m.recover(recovery.MarginFlag(margin), nil, exclude); !strings.Contains(fmt.Sprint(err), status.NoBackupRunbook) {
+			t.Errorf("with the margin %d, excluding %q: %v", margin, exclude, err)
+		}
+	}
+	out, err := m.recover(1000, nil, []string{"s1"})
+	if err != nil || m.holds[m.data] != (counters{1000, 1000, 1000, 1000}) || !strings.Contains(out, "only the margin protects") {
+		t.Errorf("the counters are %v: %v\n%s", m.holds[m.data], err, out)
+	}
+}
+
+func TestRecoveryPassesTheVersionsOfLaterClosings(t *testing.T) {
+	m := newMachine(t, cluster.MemoryDir(t))
+	versions := func() (all []uint64) {
+		m.run(func(st *state.State, _ *disk.Store) {
+			all = []uint64{st.RouteVersion, uint64(st.NextSession), uint64(st.Sections[0].Epoch), st.Published.Map.Version, st.Users.Version}
+		})
+		return all
+	}
+	m.apply(state.PutUser{User: access.User{Name: "admin", Role: access.Admin}, Key: "key"})
+	saved := m.backUp(false)
+	for range 2 {
+		m.apply(state.Close{Reason: "its data is stale"}, state.Reopen{Margin: 1})
+	}
+	cached := versions()
+	m.lose(m.data)
+	_, err := m.recover(100, []string{saved}, nil)
+	m.must(err)
+	for i, now := range versions() {
+		if now <= cached[i] {
+			t.Errorf("version %d is %d, which a node that has seen %d would ignore", i, now, cached[i])
+		}
 	}
 }

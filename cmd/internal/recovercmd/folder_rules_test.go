@@ -1,7 +1,6 @@
-package main
+package recovercmd
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -12,14 +11,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
@@ -82,14 +78,14 @@ func (h *history) hasLostSpace(s *saved) bool {
 	return false
 }
 
-func (h *history) seqctl(command, server string, flags ...string) func(*attempt) (string, error) {
+func (h *history) verify() func(*attempt) (string, error) {
 	return func(try *attempt) (string, error) {
-		args := append([]string{command, try.source, "--server", server, "--output=table", "--relay=never", "--timeout=1m"}, flags...)
+		args := []string{"verify", try.source, "--output=table", fmt.Sprint("--margin=", folderMargin)}
 		for _, name := range try.exclude {
 			args = append(args, "--exclude", name)
 		}
 		c := exec.CommandContext(h.Context(), testenv.Binary(h, "seqctl"), args...)
-		c.Env = []string{"SEQ_TOKEN=" + h.token}
+		c.Env = []string{}
 		out, err := c.CombinedOutput()
 		if err == nil {
 			return string(out), nil
@@ -133,135 +129,70 @@ func (h *history) source(set string) string {
 	return h.pick(func(s *saved) bool { return s.of == h.prod && !s.damaged && strings.HasPrefix(s.set, set) })
 }
 
-func (h *history) checkVerifyAndRestore() {
-	closed := h.random.IntN(4) > 0
-	c, err := cluster.Start(cluster.Options{
-		Name: "c", Dir: cluster.MemoryDir(h), Stores: 1, Allocs: 1, Sections: 4, Store: func(c *node.StoreConfig) { c.FoundClosed = closed },
-	})
-	testenv.Must(h, err)
-	defer c.Kill()
-	margin := fmt.Sprint("--margin=", folderMargin)
-	server, source, flags := c.Endpoints().RPC, h.source(""), []string{"--yes", margin, fmt.Sprint("--close=", !closed)}
-	verify, restore := h.seqctl("verify", server, margin), h.seqctl("restore", server, flags...)
-	verified := h.followAdvice(source, func(a *attempt) (string, error) {
+// checkVerify follows the advice of seqctl verify.
+func (h *history) checkVerify() {
+	verify := h.verify()
+	a := h.followAdvice(h.dir, func(a *attempt) (string, error) {
 		out, err := verify(a)
 		if strings.HasPrefix(fmt.Sprint(err), "cluster staging cannot") { // Those of the wanted cluster come first.
 			err = nil
 		}
 		return out, err
 	})
-	restored := h.followAdvice(source, func(a *attempt) (string, error) {
-		_, objection := verify(a)
-		out, err := restore(a)
-		if a.source == h.dir && objection == nil && err != nil {
-			h.Fatalf("verify passes, but the restore fails: %v", err)
-		}
-		return out, err
-	})
-	testenv.Must(h, errors.Join(verified.err, restored.err))
-	if h.prod.user != "" {
-		h.token = modelToken
-	}
-	var sdk *client.Client
-	testenv.EventuallySucceeds(h, time.Minute, func() (err error) { // The AllocSvr learns the users a moment later.
-		sdk, err = client.Dial(h.Context(), []string{server}, client.WithToken(h.token))
-		return err
-	})
-	defer sdk.Close()
-	opened := map[uint64]terms.Seq{}
-	for key := range modelKeys {
-		target := client.UID(key)
-		if _, ok := keyIn(sdk.Routes().Spaces, key); !ok {
-			continue
-		} else if key >= modelUIDs {
-			target = client.Name(spaceOf(key), backuptest.Room)
-		}
-		testenv.EventuallySucceeds(h, time.Minute, func() error {
-			r, err := sdk.Alloc(h.Context(), target)
-			opened[key] = terms.Seq(r.First - 1)
-			return err
-		})
-	}
-	next := &attempt{source: filepath.Join(h.TempDir(), "next")}
-	_, err = h.seqctl("backup", server)(next)
-	testenv.Must(h, err)
-	result, err := recovery.ReadNamed(h.Context(), next.source, io.Discard)
-	testenv.Must(h, err)
-	h.checkRules(restored, result.Meta, opened)
-	if ancestors := result.Meta.Recovery.Ancestors; ancestors[h.prod.id] == 0 || len(ancestors) != len(h.prod.ancestors)+1 {
-		h.Errorf("the restore of %s has recorded the lineage %v", h.prod.id, ancestors)
-	}
+	testenv.Must(h, a.err)
 }
 
-// prepare plans a restore into a running cluster.
-func (h *history) prepare(a *attempt, q recovery.Request) (*recovery.Plan, *recovery.Survey, error) {
-	survey := &recovery.Survey{Exclude: a.exclude, Notes: io.Discard}
-	testenv.Must(h, survey.AddNamed(h.Context(), []string{a.source}))
-	q.Margin, q.Exclude = folderMargin, a.exclude
-	plan, err := recovery.Prepare(h.Context(), survey, q, "")
-	return plan, survey, err
-}
-
-// checkLostSet plans the restore of a lost Set in the running cluster.
+// checkLostSet plans the recovery of the second Set while the first one runs.
 func (h *history) checkLostSet() {
-	healthy, lost := h.prod.sets[0], h.prod.sets[1]
-	q := recovery.Request{Cluster: "c", ClusterID: h.prod.id, Spaces: healthy.Spaces(), Margin: folderMargin, Sets: []recovery.TargetSet{
-		{Name: "s1", Ranges: recovery.RangesOf(healthy.Ranges, healthy.Spaces())},
-		{Name: "s2", Ranges: recovery.RangesOf(lost.Ranges, lost.Spaces()), Closed: true, Lost: true},
-	}}
-	var plan, byHeads *recovery.Plan
-	a := h.followAdvice(h.source(""), func(a *attempt) (_ string, err error) {
-		var out strings.Builder
-		var survey *recovery.Survey
-		if plan, survey, err = h.prepare(a, q); err == nil {
-			plan.Print(&out)
-			// For a bucket, the heads alone decide.
-			q.Exclude = a.exclude
-			byHeads, err = recovery.Decide(survey.Copies, q)
+	q := recovery.Request{Cluster: "c", Recover: "s2", Sections: 4, Margin: folderMargin}
+	q.Survivors = func(base *recovery.Copy, _ []*recovery.Copy) []*state.Meta {
+		if base.ID() != h.prod.id {
+			return nil
 		}
-		return out.String(), err
+		return []*state.Meta{&h.prod.sets[0].Meta}
+	}
+	var plan *recovery.Plan
+	a := h.followAdvice(h.dir, func(a *attempt) (_ string, err error) {
+		survey := &recovery.Survey{Exclude: a.exclude, Notes: io.Discard}
+		testenv.Must(h, survey.AddNamed(h.Context(), []string{a.source}))
+		q.Exclude = a.exclude
+		if plan, err = recovery.Prepare(h.Context(), survey, q, ""); err != nil {
+			if strings.Contains(err.Error(), status.NoBackupRunbook) && !strings.Contains(err.Error(), "for cluster c (ID "+h.prod.id+")") {
+				a.exclude = append(a.exclude, "s2")
+			}
+			return "", err
+		}
+		var out strings.Builder
+		plan.Print(&out)
+		return out.String(), nil
 	})
 	testenv.Must(h, a.err)
-	for _, p := range []*recovery.Plan{plan, byHeads} {
-		opened := map[uint64]terms.Seq{}
-		for key := range modelKeys {
-			for _, c := range p.Load {
-				if h.prod.owner(key) == 1 {
-					opened[key] = max(opened[key], h.files[c.Name].keys[key]+folderMargin)
+	opened := map[uint64]terms.Seq{}
+	for key := range modelKeys {
+		k, exists := keyIn(plan.Settings().Spaces(), key)
+		if owns := exists && plan.Settings().Owns(k); owns != (h.prod.owner(key) == 1) {
+			h.Fatalf("ownership: s2 has key %d: %t: %+v", key, owns, a)
+		}
+		for _, c := range plan.Load {
+			if h.prod.owner(key) == 1 {
+				opened[key] = max(opened[key], folderMargin)
+				if saved := h.files[c.Name]; saved != nil {
+					opened[key] = max(opened[key], saved.keys[key]+folderMargin)
 				}
 			}
 		}
-		h.checkRules(a, p.Base.Meta, opened)
 	}
-	h.checkHealthySet(plan, q.Sets[0])
+	h.checkRules(a, plan.Settings(), opened)
 }
 
-// checkHealthySet checks that the open Set is advanced if, and only if, it is behind a backup of its cluster.
-func (h *history) checkHealthySet(plan *recovery.Plan, target recovery.TargetSet) {
-	behind := false
-	for _, c := range plan.Load {
-		for key, n := range h.files[c.Name].keys {
-			behind = behind || plan.Owns(c) && h.prod.owner(key) == 0 && n > h.prod.value(key)
-		}
-	}
-	spared, err := plan.Spares(h.Context(), target, func() (*recovery.Copy, error) {
-		path := filepath.Join(h.TempDir(), "live")
-		testenv.Must(h, os.WriteFile(path, h.prod.sets[0].Backup(time.Now()), 0o600))
-		return recovery.ReadNamed(h.Context(), path, io.Discard)
-	})
-	if err != nil || spared == behind {
-		h.Fatalf("healthy Set: behind is %v, and spared is %v: %v", behind, spared, err)
-	}
-}
-
-// checkWrongFile names a backup of staging for the wanted cluster's replacement.
+// checkWrongFile names a backup of staging for the wanted cluster's recovery.
 func (h *history) checkWrongFile() {
 	wrong := h.pick(func(s *saved) bool { return s.of.name == "staging" && !s.damaged })
 	if wrong == "" {
 		return
 	}
-	_, _, err := h.prepare(&attempt{source: wrong}, recovery.Request{Cluster: "c", Sets: []recovery.TargetSet{{Name: "s1", Closed: true, Lost: true}}})
-	if !strings.Contains(fmt.Sprint(err), "this cluster is named c") {
+	m := &machine{t: h, data: filepath.Join(cluster.MemoryDir(h), "data"), holds: map[string]counters{}}
+	if _, err := m.recover(folderMargin, []string{wrong}, nil); !strings.Contains(fmt.Sprint(err), "but this node is configured for") {
 		h.Fatalf("wrong file: %s is accepted, or refused for another reason: %v", wrong, err)
 	}
 }
@@ -305,9 +236,6 @@ func (h *history) checkRecover() {
 		}
 		return out, err
 	})
-	if a.err != nil && strings.Contains(a.err.Error(), "and run seqctl restore") {
-		return // checkVerifyAndRestore follows that advice.
-	}
 	testenv.Must(h, a.err)
 	if says := m.allowLoginsOff; says && h.prod.user != "" || !says && h.prod.user == "" && hadUsers {
 		h.Fatalf("logins: the user is %q, and the node had users: %v: %+v", h.prod.user, hadUsers, a)
@@ -325,7 +253,7 @@ func (h *history) checkRecover() {
 		if path := h.pick(func(s *saved) bool {
 			return s.of == h.prod && s.set == "s2" && !s.damaged && s.moves > st.MovesEnded &&
 				slices.ContainsFunc(slices.Collect(maps.Keys(s.keys)), func(key uint64) bool { return opened[key] != 0 })
-		}); path != "" && !slices.Contains(a.exclude, path) {
+		}); path != "" && !slices.Contains(a.exclude, path) && !slices.Contains(a.exclude, "s2") {
 			h.Fatalf("s1 has taken back keys that %s shows in s2", path)
 		}
 		h.checkRules(a, &st.Meta, opened)
@@ -334,8 +262,8 @@ func (h *history) checkRecover() {
 	testenv.Must(h, os.Remove(filepath.Join(h.dir, ".seqsvr-restores.json")))
 }
 
-// checkHistories restores only some of them, because each restore needs a cluster and waits for its leases.
-func checkHistories(t *testing.T, from, to, restoreEvery uint64) {
+// checkHistories verifies only some of them, because that starts processes.
+func checkHistories(t *testing.T, from, to, verifyEvery uint64) {
 	for seed := from; seed < to; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
@@ -344,8 +272,8 @@ func checkHistories(t *testing.T, from, to, restoreEvery uint64) {
 			h.checkWrongFile()
 			h.checkLostSet()
 			h.checkRecover()
-			if seed%restoreEvery == 0 {
-				h.checkVerifyAndRestore()
+			if seed%verifyEvery == 0 {
+				h.checkVerify()
 			}
 		})
 	}

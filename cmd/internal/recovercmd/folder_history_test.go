@@ -1,4 +1,4 @@
-package main
+package recovercmd
 
 import (
 	"bytes"
@@ -59,8 +59,6 @@ type history struct {
 	prod   *life
 	others []*life
 	files  map[string]*saved
-	// token is what seqctl logs in with.
-	token string
 }
 
 // The model numbers its keys: first a few uids, then the name backuptest.Room in each of addedSpaces.
