@@ -12,8 +12,8 @@ import (
 )
 
 // The cluster stores one mapping, which all nodes follow. A node's setting adds an entry that the cluster
-// lacks, unless another node counts that database elsewhere. Only an operator changes an entry. A node
-// refuses a database for which its setting and the cluster differ.
+// lacks, unless another node's setting differs. Only an operator moves a database away from its entry or
+// its default. A node refuses a database for which its setting and the cluster differ.
 //
 // A new or upgraded cluster stores no mapping at first, and each node follows its own setting.
 
@@ -88,12 +88,11 @@ func (dbs Databases) Merge(settings map[string]Databases, spaces []terms.Space) 
 	nodes := slices.Sorted(maps.Keys(settings))
 	for _, node := range nodes {
 		for n, db := range merged.Lacks(settings[node], spaces) {
-			countsElsewhere := func(other string) bool {
-				if dbs == nil || settings[other][n] != nil {
-					return settings[other].CountsElsewhere(n, db, spaces)
-				}
-				return dbs.CountsElsewhere(n, db, spaces)
+			// Keys may have counted in the default even if no connected node serves it now.
+			if dbs != nil && (Databases{}).CountsElsewhere(n, db, spaces) {
+				continue
 			}
+			countsElsewhere := func(other string) bool { return settings[other].CountsElsewhere(n, db, spaces) }
 			if !slices.ContainsFunc(nodes, countsElsewhere) {
 				merged[n] = settings[node][n]
 			} else if dbs == nil {

@@ -45,7 +45,10 @@ func TestSettingsAddOnlyWhatNoNodeCountsElsewhere(t *testing.T) {
 		{"a stored entry", "0=uid+conv", []string{"0=uid+chat", "0=uid+chat"}, "0=uid+conv"},
 		{"a disputed entry", "2=?", []string{"2=orders"}, "2=?"},
 		{"one node against a default", "", []string{"", "2=orders"}, ""},
-		{"all nodes against a default", "", []string{"2=orders", "2=orders"}, "2=orders"},
+		{"all connected nodes against a default", "", []string{"2=orders", "2=orders"}, ""},
+		{"a default that another entry has taken", "1=chat", []string{"", "1=chat 2=orders"}, "1=chat"},
+		{"a default that is spelled out", "", []string{"", "0=uid+conv 3=orders"}, "0=uid+conv 3=orders"},
+		{"names that the default refuses", "", []string{"", "0=uid+chat"}, "0=uid+chat"},
 		{"two new entries", "", []string{"1=orders", "1=chat"}, ""},
 	} {
 		settings := map[string]Databases{}
