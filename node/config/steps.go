@@ -85,7 +85,7 @@ const (
 
 func (r *Requests) declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&r.Window, "request-window", requestid.DefaultWindow, "how long a request ID stays in the deduplication cache")
-	fs.IntVar(&r.EntriesMax, "request-entries-max", 0, "maximum request IDs in the deduplication cache, at up to 48 bytes each inside and outside the arena; the oldest are evicted first; allow about 1,000 extra per section (0: a third of the arena, less when the counters need the space)")
+	fs.IntVar(&r.EntriesMax, "request-entries-max", 0, "maximum request IDs in the deduplication cache, at up to 48 bytes each inside and outside the arena; the oldest are evicted first; allow about 1,000 extra per section (0: a third of the arena)")
 }
 
 func (r *Requests) check(problem ProblemOf) (problems []error) {
