@@ -49,7 +49,7 @@ func AllocConfigOf(c *config.AllocSvr, own *certs.Own, log *zap.Logger, rpc, red
 		StopLinger: c.StopLinger, StopTimeout: c.StopTimeout, Logger: log,
 		RPC: rpc, Redis: redis, HTTP: http, Admin: admin, AdminAddr: advertised(admin, c.AdminAdvertise), Certs: own,
 		AdminOnRPC: c.AdminOnRPC, RedisPassword: c.RedisPassword, MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts,
-		RedisDatabases: c.RedisDatabases, RedisIgnoreLifetimes: c.RedisIgnoreLifetimes,
+		RedisDatabases: c.RedisDatabases, RedisClusterOnly: c.RedisClusterOnly, RedisIgnoreLifetimes: c.RedisIgnoreLifetimes,
 		MaxKeysInFlight: c.MaxKeysInFlight, SlowThreshold: negativeIfZero(c.SlowThreshold),
 	}
 }

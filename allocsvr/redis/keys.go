@@ -37,6 +37,10 @@ func (c *client) useDatabase(n int) error {
 		return status.Refusef(seqpb.Code_CODE_NOT_READY, "the cluster's spaces are not known yet")
 	}
 	stored := c.s.cfg.Guard.RedisDatabases()
+	if stored == nil && c.s.cfg.ClusterOnly {
+		return status.Refusef(seqpb.Code_CODE_NOT_READY, "this node was added before the cluster stored its Redis databases: "+
+			"upgrade and start all nodes, or give this node the redis_databases of the others")
+	}
 	node := c.s.databasesWith(stored)
 	db, err := node.Select(n, spaces)
 	if err != nil {

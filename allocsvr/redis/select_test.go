@@ -60,3 +60,8 @@ func TestDatabase1NeedsAMapping(t *testing.T) {
 		`run seqctl redis map 1=conv`)
 	expectReplies(t, withDatabase1, "INCR k -> 1", "SELECT 1 -> OK", "INCR k -> 2")
 }
+
+func TestAnAddedNodeRefusesKeysUntilTheClusterStoresAMapping(t *testing.T) {
+	const why = " -> TRYAGAIN not ready: this node was added before the cluster stored its Redis databases"
+	expectReplies(t, Config{ClusterOnly: true}, "INCR k"+why, "SELECT 0"+why)
+}

@@ -33,6 +33,8 @@ type Config struct {
 	Spaces func() []terms.Space
 	// Databases is this node's setting redis_databases. The cluster's mapping comes from Guard.
 	Databases rediskey.Databases
+	// ClusterOnly makes the server refuse all databases until the cluster stores a mapping.
+	ClusterOnly bool
 	// IgnoreLifetimes makes commands with a lifetime succeed, although counters never expire.
 	IgnoreLifetimes bool
 	// Node is this node's ID. Nodes lists all serving nodes, so that Redis cluster clients can fail

@@ -204,10 +204,10 @@ func (p *initPlan) adminFolder(ca *certs.Authority) (folder, error) {
 	return folder{"admin.crt": pem.Cert, "admin.key": pem.Key, "env": env}, err
 }
 
-// redisDatabases returns the nodes' setting redis_databases. Added nodes have none, and follow the cluster's mapping.
+// redisDatabases returns the nodes' setting redis_databases. Added nodes follow only the cluster's mapping.
 func (p *initPlan) redisDatabases() []string {
 	if !p.newCluster() {
-		return nil
+		return []string{rediskey.ClusterOnly}
 	}
 	spaces, _ := terms.ParseSpaces(p.spaces) // check has validated them
 	return strings.Fields(rediskey.ForChat(spaces).String())

@@ -94,9 +94,9 @@ func TestOnlyTheFirstNodesGetARedisMapping(t *testing.T) {
 	expect(t, 0, "init --chat --nodes n1=seq-0.invalid --out chat")
 	expectMapping("chat/n1", "[0=uid+chat]")
 	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out chat")
-	expectMapping("chat/n2", "[]")
+	expectMapping("chat/n2", "[cluster]")
 	expect(t, 0, "init --set s2 --nodes m1=seq-3.invalid --out chat")
-	expectMapping("chat/m1", "[]")
+	expectMapping("chat/m1", "[cluster]")
 
 	expect(t, 0, "init --nodes n1=seq-0.invalid --out c")
 	expectMapping("c/n1", "[]")

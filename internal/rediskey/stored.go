@@ -24,6 +24,10 @@ var disputed = []string{"?"}
 // unset is how a node reports an empty setting. An empty report says nothing about the setting.
 const unset = "unset"
 
+// ClusterOnly is the setting, and the report, of a node that was added to a cluster. Such a node does not know
+// its neighbours' settings, so it refuses all databases until the cluster stores a mapping.
+const ClusterOnly = "cluster"
+
 // ParseStored reads the cluster's mapping. The result is nil only if the cluster stores none yet.
 func ParseStored(text *string) (Databases, error) {
 	if text == nil {
@@ -35,12 +39,13 @@ func ParseStored(text *string) (Databases, error) {
 // Report returns a node's setting in the form that SettingsOf reads.
 func (dbs Databases) Report() string { return cmp.Or(dbs.String(), unset) }
 
-// SettingsOf returns the setting of each node that has a Redis port. It fails if one has not reported it.
+// SettingsOf returns the setting of each node that has a Redis port, except for ClusterOnly. It fails if one
+// has not reported it.
 func SettingsOf(nodes []*seqpb.AllocStatus) (settings map[string]Databases, err error) {
 	settings = map[string]Databases{}
 	for _, n := range nodes {
 		switch report := n.Report.GetRedisDatabases(); {
-		case n.RedisAddr == "":
+		case n.RedisAddr == "" || report == ClusterOnly:
 		case report == "":
 			return nil, fmt.Errorf("node %s has not reported its redis_databases", n.Id)
 		case report == unset:

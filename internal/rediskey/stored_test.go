@@ -90,6 +90,7 @@ func TestANodeThatHasNotReportedIsNotTakenToHaveNoSetting(t *testing.T) {
 		return &seqpb.AllocStatus{Id: id, RedisAddr: "host:7379", Report: &seqpb.NodeReport{RedisDatabases: setting.Report()}}
 	}
 	nodes := []*seqpb.AllocStatus{reporting("n1", nil), reporting("n2", Databases{1: {"conv"}}), {Id: "without a port"}}
+	nodes = append(nodes, &seqpb.AllocStatus{Id: "added", RedisAddr: "host:7379", Report: &seqpb.NodeReport{RedisDatabases: ClusterOnly}})
 	if settings, err := SettingsOf(nodes); err != nil || fmt.Sprint(settings) != "map[n1: n2:1=conv]" {
 		t.Errorf("got %v, %v", settings, err)
 	}

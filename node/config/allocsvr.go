@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"slices"
 	"strconv"
 	"time"
 
@@ -47,6 +48,8 @@ type AllocSvr struct {
 	// RedisDatabases is the setting redis_databases, parsed.
 	RedisDatabases map[int][]string
 	redisDatabases []string
+	// RedisClusterOnly is set if that setting is rediskey.ClusterOnly.
+	RedisClusterOnly bool
 
 	RedisIgnoreLifetimes bool
 	// SpaceSettings is the setting space_settings, parsed.
@@ -68,7 +71,7 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.Lookup("admin-on-rpc").NoOptDefVal = "true"
 	fs.StringVar(&c.RedisPassword, "redis-password", "", "password that Redis clients must give; empty for none")
 	Secret(fs, "redis-password")
-	fs.StringSliceVar(&c.redisDatabases, "redis-databases", nil, rediskey.SettingHelp)
+	fs.StringSliceVar(&c.redisDatabases, "redis-databases", nil, rediskey.SettingHelp+`; "cluster" on an added node: serve only the stored mapping`)
 	fs.BoolVar(&c.RedisIgnoreLifetimes, "redis-ignore-lifetimes", false, rediskey.LifetimesHelp)
 	fs.StringSliceVar(&c.Stores, "stores", nil, "RPC addresses of the Set's StoreSvrs")
 	fs.StringVar(&c.Arena, "arena", "", "arena file, on a memory file system (default: in /dev/shm, named after the cluster and node)")
@@ -124,7 +127,8 @@ func (c *AllocSvr) Check(k *Keys) error {
 		add(k.Problem("admin-on-rpc", "%q: want true, false or auto", c.adminOnRPC))
 	}
 	var err error
-	if c.RedisDatabases, err = rediskey.ParseDatabases(c.redisDatabases); err != nil {
+	c.RedisClusterOnly = slices.Equal(c.redisDatabases, []string{rediskey.ClusterOnly})
+	if c.RedisDatabases, err = rediskey.ParseDatabases(c.redisDatabases); err != nil && !c.RedisClusterOnly {
 		add(k.Problem("redis-databases", "%v", err))
 	}
 	if len(c.Stores) == 0 {
