@@ -98,3 +98,15 @@ func (u *Users) sign(user *User, issued int64) string {
 	h.Write(user.Token[:])
 	return text + ":" + hex.EncodeToString(h.Sum(nil))
 }
+
+// WithAllLoggedOut returns the list in which every ticket from before now has ended. The caller must raise its Version.
+func (u Users) WithAllLoggedOut(now time.Time) Users {
+	logouts := map[string]int64{}
+	for _, user := range u.List {
+		logouts[user.Name] = max(u.Logouts[user.Name], now.UnixNano())
+	}
+	if len(logouts) > 0 {
+		u.Logouts = logouts
+	}
+	return u
+}

@@ -43,8 +43,8 @@
 //
 // # Users and spaces
 //
-// A recovery has the users of its base, and needs --allow-logins-off if that would turn logins off. A restore leaves the
-// cluster's users alone.
+// A recovery has the users of its base, unless a surviving Set has newer ones. It needs --allow-logins-off if that would
+// turn logins off. A restore leaves the cluster's users alone.
 //
 // A restore adds missing spaces in their original order. If the target has its spaces in another order, the restore
 // refuses until a mapping keeps the Redis database numbers.

@@ -20,6 +20,9 @@ func (p *Plan) reconcile() (err error) {
 	}
 	own := p.Base.Meta
 	p.survivors = p.request.Survivors(p.Base, filter(p.Visible, func(c *Copy) bool { return c.ID() == p.Base.ID() }))
+	if own.Directory != nil {
+		p.takeNewerUsers()
+	}
 	p.Ownership, err = Reconcile(own, p.survivors, p.request.Exclude)
 	if errors.Is(err, errStaleDirectory) {
 		return fmt.Errorf("%w than %s, so it was rolled back: nothing was changed: recover it first, with %s, as in %s",
@@ -40,6 +43,20 @@ func (p *Plan) reconcile() (err error) {
 		p.noteOwnership()
 	}
 	return nil
+}
+
+// takeNewerUsers gives the first Set the user list that it has published since its base was written, if another Set has
+// it. An older one would admit removed users, and could count Redis keys in other spaces.
+func (p *Plan) takeNewerUsers() {
+	own := p.Base.Meta
+	for _, s := range p.survivors {
+		if s.Users.Version > own.Users.Version {
+			p.note("taking the users and the Redis databases from Set %s, which has newer ones", s.Genesis.Set)
+			users := s.Users
+			users.Cutover = own.Users.Cutover // It belongs with the counter of its fence.
+			own.Users, own.Version = users, max(own.Version, s.Version)
+		}
+	}
 }
 
 // adviseSilent words the next step if another Set must say who owns the keys, but does not answer.

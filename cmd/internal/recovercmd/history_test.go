@@ -397,7 +397,7 @@ func TestSetWithoutAnyBackupNeedsItsNameAndAMargin(t *testing.T) {
 	}
 }
 
-func TestRecoveryPassesTheVersionsOfLaterClosings(t *testing.T) {
+func TestRecoveryPassesTheVersionsAndLogoutsThatItsBackupLacks(t *testing.T) {
 	m := newMachine(t, cluster.MemoryDir(t))
 	versions := func() (all []uint64) {
 		m.run(func(st *state.State, _ *disk.Store) {
@@ -410,10 +410,15 @@ func TestRecoveryPassesTheVersionsOfLaterClosings(t *testing.T) {
 	for range 2 {
 		m.apply(state.Close{Reason: "its data is stale"}, state.Reopen{Margin: 1})
 	}
-	cached := versions()
+	cached, lost := versions(), time.Now()
 	m.lose(m.data)
 	_, err := m.recover(100, []string{saved}, nil)
 	m.must(err)
+	m.run(func(st *state.State, _ *disk.Store) {
+		if st.Users.Logouts["admin"] < lost.UnixNano() {
+			t.Error("a cookie that was logged out after the backup is valid again")
+		}
+	})
 	for i, now := range versions() {
 		if now <= cached[i] {
 			t.Errorf("version %d is %d, which a node that has seen %d would ignore", i, now, cached[i])

@@ -106,6 +106,9 @@ func (r *restoring) reportSettings() {
 	if len(saved.List) > 0 {
 		fmt.Fprintln(r.Err, "note: the cluster keeps its own user list")
 	}
+	if dbs := saved.RedisDatabases; dbs != nil && *dbs != "" {
+		fmt.Fprintf(r.Err, "note: the backup has the Redis databases %s, but the cluster keeps its own: see seqctl redis list\n", *dbs)
+	}
 	if saved.Cutover != nil {
 		fmt.Fprintf(r.Err, "note: the backup has a cutover from %s, but the cluster keeps its own cutover state: see seqctl cutover\n", saved.Cutover.Addr)
 	}
