@@ -9,7 +9,7 @@ import (
 )
 
 // diff is Current for items that also count gaps. Without waiting, it answers only the keys in memory
-// whose readers have missed nothing.
+// whose readers have missed nothing, or are known to be past the key's gaps.
 func (b backend) diff(r *dispatch.Request, sv *serving) {
 	spaces := sv.Spaces()
 	items, reads, last := make([]*dispatch.Item, 0, len(r.Items)), make([]Read, 0, len(r.Items)), make([]terms.Seq, 0, len(r.Items))
@@ -24,9 +24,12 @@ func (b backend) diff(r *dispatch.Request, sv *serving) {
 		if reads[i].Err != nil || reads[i].Value <= last[i] {
 			continue
 		}
-		if r.CanWait() {
+		switch {
+		case sv.issuer.PastGaps(&reads[i], last[i]):
+			last[i] = reads[i].Value // Nothing is left to count.
+		case r.CanWait():
 			atStores = append(atStores, i)
-		} else {
+		default:
 			reads[i].Err = errSkipped
 		}
 	}

@@ -104,6 +104,40 @@ func TestDiffReadsEachKeyFromTheStoresAtMostOnce(t *testing.T) {
 	})
 }
 
+func TestRepeatedDiffNeedsNoStoreUntilTheKeyPassesAGap(t *testing.T) {
+	inRig(t, auto, func(r *rig) {
+		reads := &storeReads{}
+		a := bootWithGaps(r, reads)
+		a.wantDiff(r.t, []uint64{1}, []uint64{50}, "[55] [0]")
+		reads.want(r.t, 1, 1, 0)
+
+		a.take(r.t, uid(1), 2)
+		a.net.Cut(true) // as during an election
+		a.wantDiff(r.t, []uint64{1, 1}, []uint64{50, 56}, "[57 57] [0 0]")
+		reads.want(r.t, 0, 0, 0)
+		a.net.Cut(false)
+		a.wantDiff(r.t, []uint64{1, 1}, []uint64{49, 50}, "[57 57] [1 0]")
+		reads.want(r.t, 1, 1, 0)
+
+		a.advance(r.t, Advance{Key: uid(1), To: 70})
+		a.take(r.t, uid(1), 1)
+		a.wantDiff(r.t, []uint64{1}, []uint64{57}, "[71] [13]")
+	})
+}
+
+func TestDiffForgetsAReadThatAnAdvanceHasOvertaken(t *testing.T) {
+	inRig(t, auto, func(r *rig) {
+		reads := &storeReads{}
+		a := bootWithGaps(r, reads)
+		reads.beforeReply.Store(new(func() {
+			a.advance(r.t, Advance{Key: uid(1), To: 70})
+			a.take(r.t, uid(1), 1)
+		}))
+		a.wantDiff(r.t, []uint64{1}, []uint64{50}, "[55] [0]")
+		a.wantDiff(r.t, []uint64{1}, []uint64{55}, "[71] [15]")
+	})
+}
+
 func TestDiffCountsAGapThatAKeyPassedDuringItsRead(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		reads := &storeReads{}

@@ -53,6 +53,8 @@ type Bugs struct {
 	// KeepSectionOpenable lets a node resume serving a section that it gave up, without a new
 	// assignment.
 	KeepSectionOpenable bool
+	// KeepGapEnds remembers where a key's gaps end even after its counter has passed a new one.
+	KeepGapEnds bool
 }
 
 // Identity identifies the cluster and the session that an arena's counters belong to.

@@ -59,7 +59,8 @@ type cellOwner struct {
 	// writers holds the striped locks that serialize all counter updates except Cell.Take.
 	writers [cellStripes]struct {
 		sync.Mutex
-		_ [56]byte
+		gapEnds map[uint64]*GapEnd // by salt
+		_       [48]byte
 	}
 	bugs    Bugs
 	intents atomic.Pointer[[]atomic.Uint64] // one crash recovery entry per lock stripe
@@ -192,6 +193,7 @@ func (c Cell) reserve(floor, bound terms.Seq, n uint64, note *Note) (first terms
 		}
 		return 0, true
 	}
+	c.forgetGapEnd()
 	// Move the counter up to the start of the new range. Set the upper bound to 0 first, so that no
 	// number is issued during the move, even after a crash.
 	if max != 0 {

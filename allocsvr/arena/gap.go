@@ -36,6 +36,7 @@ func (c Cell) SetGap(from, floor, bound terms.Seq) bool {
 	if w := c.w[0].Load(); w == 0 || w&flagBit != 0 || c.w[1].Load() != maxUnknown {
 		return false
 	}
+	c.forgetGapEnd()
 	reserved := min(bound-floor, gapReservedMax)
 	c.setCur(sealGap(uint64((floor-from+1)<<gapReservedBits|reserved), c.salt))
 	c.setMax(sealMax(uint64(floor + reserved)))

@@ -5,10 +5,14 @@ import (
 	"errors"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
+
+// PastGaps reports whether this node knows that a reader has missed no gap. The read must have been answered by ReadReady.
+func (s *Issuer) PastGaps(r *Read, last terms.Seq) bool { return s.cfg.Arena.PastGaps(r.Key, last) }
 
 // Diff completes reads that ReadReady has begun: it answers those at the indexes in cold. It then
 // returns, for each read, how many of the numbers after last lie in gaps, or -1 if that is unknown.
@@ -50,11 +54,16 @@ func (s *Issuer) Diff(ctx context.Context, reads []Read, cold []int, last []term
 
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
+	ends := make([]*arena.GapEnd, len(keys))
+	for n, k := range keys {
+		ends[n] = s.cfg.Arena.GapEnd(k)
+	}
 	results, err := s.cfg.Store.LookupWithGaps(ctx, keys, false)
 	for n, i := range rest {
 		switch {
 		case err == nil:
 			inGaps[i] = countInGaps(results[n], last[i], reads[i].Value)
+			ends[n].Set(endOfGaps(results[n]))
 		case errors.Is(err, storelink.ErrReadBacklog): // After -1, the caller would ask for the gaps at once.
 			reads[i].fail(s.ReadFailure(err))
 		}
@@ -70,4 +79,14 @@ func countInGaps(stored storelink.ReadResult, last, current terms.Seq) (n int64)
 		n += status.Gap{From: terms.Seq(g.From), To: terms.Seq(g.To)}.Between(last, current)
 	}
 	return n
+}
+
+func endOfGaps(stored storelink.ReadResult) (end terms.Seq) {
+	if stored.Elsewhere {
+		return terms.MaxSeq
+	}
+	for _, g := range stored.Gaps {
+		end = max(end, terms.Seq(g.To))
+	}
+	return end
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr"
+	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -55,6 +57,11 @@ func TestSimulatorDetectsStaleReadsAndWrongCounts(t *testing.T) {
 			name: "a loss is no gap until it is recorded", want: "wrong diff",
 			bugs:    Bugs{Store: state.Bugs{HidePendingLoss: true}},
 			options: Options{Faults: Faults{"lose-allocs": 1}, Step: 1000, Duration: 30 * time.Second},
+		},
+		{
+			name: "an owner never forgets where a key's gaps end", want: "diff misses a gap",
+			bugs:    Bugs{Alloc: allocsvr.Bugs{Arena: arena.Bugs{KeepGapEnds: true}}},
+			options: Options{Faults: Faults{"advance": 1}, Duration: 30 * time.Second},
 		},
 	})
 }
