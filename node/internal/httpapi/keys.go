@@ -83,8 +83,8 @@ func parseCount(field string, text json.Number) (uint32, error) {
 	return uint32(n), nil
 }
 
-func allocated(key string, it *dispatch.Item) any {
-	a := &answers.Allocated{Key: key, First: int64(it.Before + 1), Count: int64(it.N), Prev: int64(it.Before), Replayed: it.Replayed}
+func allocated(key string, it *dispatch.Item) answers.Allocated {
+	a := answers.Allocated{Key: key, First: int64(it.Before + 1), Count: int64(it.N), Prev: int64(it.Before), Replayed: it.Replayed}
 	for _, g := range it.Gaps {
 		a.Discontinuity, a.Skipped = true, &answers.Skipped{From: int64(g.From), To: int64(g.To)}
 	}
@@ -110,13 +110,13 @@ func (a *API) advance(x *exchange) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return x.run(func(key string, it *dispatch.Item) any {
+	return x.run(func(key string, it *dispatch.Item) advanced {
 		return advanced{key, int64(it.Before), int64(it.Value), it.Advanced()}
 	})
 }
 
 // read serves an operation that has no argument besides its keys.
-func (a *API) read(x *exchange, result func(key string, it *dispatch.Item) any) (any, error) {
+func (a *API) read[T any](x *exchange, result func(key string, it *dispatch.Item) T) (any, error) {
 	var q batch
 	if err := a.readBatch(x, &q, &q); err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (a *API) read(x *exchange, result func(key string, it *dispatch.Item) any) 
 }
 
 func (a *API) current(x *exchange) (any, error) {
-	return a.read(x, func(key string, it *dispatch.Item) any {
+	return a.read(x, func(key string, it *dispatch.Item) answers.Current {
 		return answers.Current{Key: key, Current: int64(it.Value)}
 	})
 }
@@ -182,7 +182,7 @@ func (a *API) diff(x *exchange) (any, error) {
 			return nil, err
 		}
 	}
-	return x.results(func(i, item int) any {
+	return x.results(func(i, item int) answers.Difference {
 		d := found[item]
 		return answers.Difference{
 			Key: x.keys[i], Last: last[i], Current: int64(d.Current), Missing: int64(d.Missing), InGaps: d.InHoles, Ahead: int64(d.Ahead), Unused: d.Unused,
@@ -191,7 +191,7 @@ func (a *API) diff(x *exchange) (any, error) {
 }
 
 func (a *API) gaps(x *exchange) (any, error) {
-	return a.read(x, func(key string, it *dispatch.Item) any {
+	return a.read(x, func(key string, it *dispatch.Item) answers.Gaps {
 		found := make([]answers.Gap, len(it.Gaps))
 		for i, g := range it.Gaps {
 			found[i] = answers.Gap{From: int64(g.From), To: int64(g.To), Cause: g.Cause}
