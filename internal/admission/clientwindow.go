@@ -3,7 +3,6 @@ package admission
 import (
 	"context"
 	"errors"
-	"runtime"
 	"sync"
 	"time"
 
@@ -74,8 +73,7 @@ func (w *ClientWindow) Wait(ctx context.Context, work Work) (Room, error) {
 }
 
 func (w *ClientWindow) review(due time.Time) (grew bool) {
-	runtime.Gosched() // A timer's goroutine jumps the queue, unlike one that the network has woken.
-	now := time.Now()
+	now := AfterRunQueue()
 	w.update(now, func(inFlight int) {
 		// At the ceiling, reviews that followed each other at once would use up a processor, and admit nothing.
 		grew = w.rule.review(now, now.Sub(due), inFlight) && w.rule.limit < w.most

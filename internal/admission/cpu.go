@@ -53,6 +53,13 @@ func (n *Node) AwaitPoll(ctx context.Context, work Work) error {
 	return n.polls.pace(ctx, work, func() time.Duration { return pollRest })
 }
 
+// AfterRunQueue returns the time once all runnable goroutines have had a turn. Call it after a timer, to see the
+// scheduling delay: a timer's goroutine jumps the queue, unlike one that the network has woken.
+func AfterRunQueue() time.Time {
+	runtime.Gosched()
+	return time.Now()
+}
+
 // lagProbe measures how long a goroutine waits for a processor. It does so only while it is being read.
 type lagProbe struct {
 	// mean is the moving average of the delay.
@@ -88,11 +95,11 @@ func (p *lagProbe) arm() {
 }
 
 func (p *lagProbe) measure() {
-	runtime.Gosched() // A timer's goroutine jumps the queue, unlike one that the network has woken.
+	now := AfterRunQueue()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	mean := time.Duration(p.mean.Load())
-	mean += (time.Since(p.due) - mean) / 4
+	mean += (now.Sub(p.due) - mean) / 4
 	p.mean.Store(int64(mean))
 	p.armed.Store(false)
 }

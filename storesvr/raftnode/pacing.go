@@ -2,7 +2,6 @@ package raftnode
 
 import (
 	"io"
-	"runtime"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -115,7 +114,7 @@ func (w *pacedWriter) pauseAfter(worked time.Duration) {
 		if !w.sleep(pause) || w.group.snapshotIsUrgent() {
 			return
 		}
-		runtime.Gosched() // A timer's goroutine jumps the queue, and would not see its length.
-		pause = w.pacer.Paused(time.Now(), pause, time.Since(began))
+		now := admission.AfterRunQueue()
+		pause = w.pacer.Paused(now, pause, now.Sub(began))
 	}
 }
