@@ -149,7 +149,9 @@ func Start(cfg Config) (_ *Server, err error) {
 		ShortOfCPU:   s.admission.ShortOfCPU,
 		Bugs:         lease.Bugs{IgnoreLease: cfg.Bugs.IgnoreLease, ForgetRecoveries: cfg.Bugs.ForgetRecoveries},
 	})
-	s.queue = storelink.NewQueue(storelink.QueueConfig{Executor: s.session, Logger: log, Jitter: cfg.Jitter, Settled: s.settled.Give})
+	s.queue = storelink.NewQueue(storelink.QueueConfig{
+		Executor: s.session, Logger: log, Jitter: cfg.Jitter, ShortOfCPU: s.admission.ShortOfCPU, Settled: s.settled.Give,
+	})
 	ctx, die := context.WithCancel(context.Background())
 	s.die, s.dying = die, ctx.Done()
 	starting, started := context.WithTimeout(ctx, startupWait)

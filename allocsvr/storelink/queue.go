@@ -87,6 +87,8 @@ type QueueConfig struct {
 	RetryMin, RetryMax time.Duration
 	// Jitter randomizes backoff delays. If it is nil, they are not randomized.
 	Jitter func(time.Duration) time.Duration
+	// ShortOfCPU, if it is set, reports whether the node's callers are queueing for the CPU.
+	ShortOfCPU func() bool
 	// Settled is an optional callback that runs after the queue has processed a group of batch
 	// replies. It must not block.
 	Settled func()
@@ -206,6 +208,12 @@ func (q *Queue) Stats() Stats {
 		s.Queued += len(l)
 	}
 	return s
+}
+
+func (q *Queue) queued() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.lane[Urgent]) + len(q.lane[Release]) + len(q.lane[Prefetch])
 }
 
 // Close stops the queue without waiting for the batches in flight. Every unfinished item completes

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -99,6 +100,38 @@ func submit(t *testing.T, q *Queue, l Lane, items ...Item) {
 	t.Helper()
 	if err := q.Submit(l, items...); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestBatchWaitsForCallersThatQueueForTheCPU(t *testing.T) {
+	for what, c := range map[string]struct {
+		// One caller arrives after each pause, while the CPU is short.
+		callers     int
+		pause, want time.Duration
+		staysShort  bool
+	}{
+		"until it is large enough": {gatherOps, 0, gatherPoll, true},
+		"until none queues":        {3, 3 * gatherPoll / 2, 5 * gatherPoll, false},
+		"for a limited time":       {3, gatherPoll, gatherMax, true},
+	} {
+		var short atomic.Bool
+		short.Store(true)
+		s := &store{}
+		inBubble(t, s, QueueConfig{ShortOfCPU: short.Load}, func(q *Queue) {
+			start := time.Now()
+			for range c.callers {
+				submit(t, q, Urgent, &item{})
+				synctest.Wait()
+				time.Sleep(c.pause)
+			}
+			short.Store(c.staysShort)
+			time.Sleep(time.Second)
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if len(s.batches) != 1 || s.at[0].Sub(start) != c.want {
+				t.Errorf("%s: %d batches, the first after %v; want one after %v", what, len(s.batches), s.at[0].Sub(start), c.want)
+			}
+		})
 	}
 }
 

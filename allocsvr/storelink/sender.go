@@ -42,6 +42,8 @@ type sender struct {
 	retryAt          time.Time
 	pauses           int
 	formed           uint64
+	// dueSince is when the next batch became due, or zero.
+	dueSince time.Time
 }
 
 // run sends batches and delivers their results until the queue closes. It never gives up on a
@@ -105,6 +107,9 @@ func (s *sender) next(depth int) (*batch, time.Duration) {
 	if !work || (releases && !idle) {
 		return nil, wait
 	}
+	if s.gathers() {
+		return nil, gatherPoll
+	}
 	// Go runs a goroutine that another has woken before those that the network has woken. Without an idle
 	// processor, one call would thus pass through its whole commit before the node read the next call.
 	runtime.Gosched()
@@ -112,6 +117,28 @@ func (s *sender) next(depth int) (*batch, time.Duration) {
 	b := &batch{begun: time.Now(), order: s.formed}
 	s.take(b, s.cfg.BatchOps, idle)
 	return b, 0
+}
+
+// A commit costs as much CPU as dozens of calls. So while callers queue for the CPU, a batch waits for them, until it
+// has gatherOps operations or is gatherMax late. They would have waited behind its commit anyway.
+const (
+	gatherOps  = 64
+	gatherMax  = 40 * time.Millisecond
+	gatherPoll = 2 * time.Millisecond
+)
+
+// gathers reports whether a batch that is due should wait for more callers.
+func (s *sender) gathers() bool {
+	if s.cfg.ShortOfCPU != nil && s.cfg.ShortOfCPU() && s.queued() < gatherOps {
+		if s.dueSince.IsZero() {
+			s.dueSince = time.Now()
+		}
+		if time.Since(s.dueSince) < gatherMax {
+			return true
+		}
+	}
+	s.dueSince = time.Time{}
+	return false
 }
 
 // nextRetry merges the oldest failed batches into one, in their original order. It is sent alone: the
