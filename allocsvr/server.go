@@ -150,7 +150,7 @@ func Start(cfg Config) (_ *Server, err error) {
 		Bugs:         lease.Bugs{IgnoreLease: cfg.Bugs.IgnoreLease, ForgetRecoveries: cfg.Bugs.ForgetRecoveries},
 	})
 	s.queue = storelink.NewQueue(storelink.QueueConfig{
-		Executor: s.session, Logger: log, Jitter: cfg.Jitter, ShortOfCPU: s.admission.ShortOfCPU, Settled: s.settled.Give,
+		Executor: s.session, Logger: log, Jitter: cfg.Jitter, MoreComing: s.admission.WaitsForCPU, Settled: s.settled.Give,
 	})
 	ctx, die := context.WithCancel(context.Background())
 	s.die, s.dying = die, ctx.Done()

@@ -87,8 +87,8 @@ type QueueConfig struct {
 	RetryMin, RetryMax time.Duration
 	// Jitter randomizes backoff delays. If it is nil, they are not randomized.
 	Jitter func(time.Duration) time.Duration
-	// ShortOfCPU, if it is set, reports whether the node's callers are queueing for the CPU.
-	ShortOfCPU func() bool
+	// MoreComing, if it is set, reports whether callers are in a queue for the CPU at this moment.
+	MoreComing func() bool
 	// Settled is an optional callback that runs after the queue has processed a group of batch
 	// replies. It must not block.
 	Settled func()

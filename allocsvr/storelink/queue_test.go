@@ -117,7 +117,7 @@ func TestBatchWaitsForCallersThatQueueForTheCPU(t *testing.T) {
 		var short atomic.Bool
 		short.Store(true)
 		s := &store{}
-		inBubble(t, s, QueueConfig{ShortOfCPU: short.Load}, func(q *Queue) {
+		inBubble(t, s, QueueConfig{MoreComing: short.Load}, func(q *Queue) {
 			start := time.Now()
 			for range c.callers {
 				submit(t, q, Urgent, &item{})

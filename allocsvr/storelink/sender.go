@@ -129,7 +129,7 @@ const (
 
 // gathers reports whether a batch that is due should wait for more callers.
 func (s *sender) gathers() bool {
-	if s.cfg.ShortOfCPU != nil && s.cfg.ShortOfCPU() && s.queued() < gatherOps {
+	if s.cfg.MoreComing != nil && s.cfg.MoreComing() && s.queued() < gatherOps {
 		if s.dueSince.IsZero() {
 			s.dueSince = time.Now()
 		}

@@ -46,6 +46,9 @@ func (n *Node) Stores(c Class) *StoreWindow {
 // ShortOfCPU reports whether work is queueing for the CPU.
 func (n *Node) ShortOfCPU() bool { return n.turns.hasQueued() || n.sockets.hasQueued() }
 
+// WaitsForCPU reports whether work is in a queue for the CPU at this moment. ShortOfCPU outlasts that.
+func (n *Node) WaitsForCPU() bool { return n.turns.crowded.Load() || n.sockets.crowded.Load() }
+
 // Congested reports whether work of a class is queueing, so that its callers should watch their delay.
 func (n *Node) Congested(c Class) bool { return n.ShortOfCPU() || n.Stores(c).hasQueued() }
 
