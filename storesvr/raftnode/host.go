@@ -112,7 +112,7 @@ func (h *host) Meet(in raftnet.Preamble) error {
 	}
 	switch {
 	case in.Refused != "":
-		if status.Supersedes(in.BootstrapID, own.BootstrapID) {
+		if own.Members[in.Node] != "" && status.Supersedes(in.BootstrapID, own.BootstrapID) {
 			h.superseded.Store(true)
 		}
 		return fmt.Errorf("it says: %s", in.Refused)
