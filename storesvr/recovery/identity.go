@@ -188,7 +188,7 @@ func (p *Plan) checkVersion() error {
 // LosesLogins returns a copy that has users although the plan's settings have none, or nil. Older backups of
 // the cluster do not count, because its users have been removed since.
 func (p *Plan) LosesLogins() *Copy {
-	if len(p.Base.Meta.Users.List) > 0 {
+	if len(p.Settings().Users.List) > 0 {
 		return nil
 	}
 	return first(p.Visible, func(c *Copy) bool {

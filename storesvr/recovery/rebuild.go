@@ -133,7 +133,8 @@ func (p *Rebuild) advance(st *state.State) error {
 }
 
 // raiseVersionsToClock passes the versions that nodes and clients have cached, because they would ignore lower ones.
-// The backup need not come near those, since each closing of the lost Set has skipped many. No Set counts as fast as the clock.
+// The backup need not come near those, since each closing of the lost Set has skipped many. The clock passes
+// such a skip in 72 minutes, so only a Set that had closed several times since a recent recovery can be ahead of it.
 func raiseVersionsToClock(m *state.Meta, now time.Time) {
 	micros, millis := uint64(now.UnixMicro()), uint64(now.UnixMilli())
 	m.RouteVersion, m.NextSession = max(m.RouteVersion, micros), max(m.NextSession, terms.SessionID(micros))

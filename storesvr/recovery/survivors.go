@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -18,11 +19,11 @@ func (p *Plan) reconcile() (err error) {
 	if p.request.Survivors == nil {
 		return nil
 	}
-	own := p.Base.Meta
 	p.survivors = p.request.Survivors(p.Base, filter(p.Visible, func(c *Copy) bool { return c.ID() == p.Base.ID() }))
-	if own.Directory != nil {
+	if p.Base.Meta.Directory != nil {
 		p.takeNewerUsers()
 	}
+	own := p.Settings()
 	p.Ownership, err = Reconcile(own, p.survivors, p.request.Exclude)
 	if errors.Is(err, errStaleDirectory) {
 		return fmt.Errorf("%w than %s, so it was rolled back: nothing was changed: recover it first, with %s, as in %s",
@@ -48,13 +49,13 @@ func (p *Plan) reconcile() (err error) {
 // takeNewerUsers gives the first Set the user list that it has published since its base was written, if another Set has
 // it. An older one would admit removed users, and could count Redis keys in other spaces.
 func (p *Plan) takeNewerUsers() {
-	own := p.Base.Meta
 	for _, s := range p.survivors {
-		if s.Users.Version > own.Users.Version {
+		if own := p.Settings(); s.Users.Version > own.Users.Version {
 			p.note("taking the users and the Redis databases from Set %s, which has newer ones", s.Genesis.Set)
-			users := s.Users
-			users.Cutover = own.Users.Cutover // It belongs with the counter of its fence.
-			own.Users, own.Version = users, max(own.Version, s.Version)
+			m := own.Clone()
+			m.Users, m.Version = s.Users, max(own.Version, s.Version)
+			m.Users.Cutover = own.Users.Cutover // It belongs with the counter of its fence.
+			p.withNewerUsers = &m
 		}
 	}
 }
@@ -136,7 +137,7 @@ func (p *Plan) Settings() *state.Meta {
 	if p.Ownership != nil {
 		return p.Ownership.Meta
 	}
-	return p.Base.Meta
+	return cmp.Or(p.withNewerUsers, p.Base.Meta)
 }
 
 func (p *Plan) recoveredRanges() Ranges { return ownedBy(p.Settings()) }

@@ -104,6 +104,10 @@ func (r *Recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 		return false, fmt.Errorf("logins will be off, so that anybody who reaches a node is served: %s has no users, although %s has: "+
 			"nothing was changed: name a backup with users, or pass --allow-logins-off", all[0].Name, c.Name)
 	}
+	if r.others.wantLogin.Load() && len(chosen.Settings().Users.List) == 0 && !r.allowLoginsOff {
+		return false, fmt.Errorf("logins will be off, so that anybody who reaches a node is served: %s has no users, although another Set "+
+			"wants a login: nothing was changed: add a later backup of any Set to its folder, or pass --allow-logins-off", all[0].Name)
+	}
 	if err := cli.Confirm(cmd.InOrStdin(), out, r.yes, what); err != nil {
 		return false, err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/backupstream"
@@ -30,6 +31,8 @@ type survivors struct {
 	directory []string
 	// leaders has the address at which each Set has answered.
 	leaders map[string]string
+	// wantLogin is set if a store has refused this node's credentials.
+	wantLogin atomic.Bool
 }
 
 // survivor is the answer of a Set's leader.
@@ -88,7 +91,12 @@ func storesOutside(set string, m *state.Meta) (addrs []string) {
 }
 
 // readMeta reads the head of a backup, which only a leader serves, and which has all that it has committed.
-func (s *survivors) readMeta(ctx context.Context, addr string) (*survivor, error) {
+func (s *survivors) readMeta(ctx context.Context, addr string) (_ *survivor, err error) {
+	defer func() {
+		if err != nil && status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED {
+			s.wantLogin.Store(true)
+		}
+	}()
 	conn, err := s.dialer.Admin(addr)
 	if err != nil {
 		return nil, err
