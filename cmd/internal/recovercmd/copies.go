@@ -72,12 +72,13 @@ func (r *Recovery) emptyCluster() (*recovery.Copy, error) {
 }
 
 // adviseBackup names all flags that a recovery without the node's own data needs, so that the next attempt succeeds.
+// They come last, where they are easy to copy.
 func (r *Recovery) adviseBackup(survey *recovery.Survey) string {
 	flags := "--backup " + shell.Quote(cmp.Or(r.store.BackupURL, r.store.BackupDir, "FILE"))
 	if slices.ContainsFunc(survey.Copies, func(c *recovery.Copy) bool { return c.Name == r.store.Data && c.Err != nil }) {
 		flags += " " + recovery.Flag(r.store.Data)
 	}
-	return "use another node, or the newest backups, as in " + flags + "; if there are none, follow " + status.NoBackupRunbook
+	return "if no copy is left, follow " + status.NoBackupRunbook + "; otherwise use another node, or the newest backups, as in " + flags
 }
 
 // workingCopy matches the directory in which a store's files are read.
