@@ -140,7 +140,7 @@ func TestNewNodesBesideARunningOlderClusterAreRefused(t *testing.T) {
 	r.seqctl(r.oldBin, "backup", backup)
 	for _, command := range []string{
 		"space add trial:name", "space set conv --max-jump 5", "space drop conv --force --yes",
-		"restore --yes " + backup + ".s1 " + backup + ".s2",
+		"restore --merge --yes " + backup + ".s1 " + backup + ".s2",
 	} {
 		r.expectRefusal(r.newBin, belowMinVersion, strings.Fields(command)...)
 	}

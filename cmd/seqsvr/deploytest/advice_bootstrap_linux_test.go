@@ -58,7 +58,7 @@ func TestAdviceOfBootstrapBesideOtherData(t *testing.T) {
 			n.run(n.find(text, "seqctl backup [^,]+"))
 			n.expectUnchanged("srv/trial backups", before)
 			flags := besideTrial + " --cluster " + n.find(text, `of cluster (\w+)`)
-			n.run(recoverFirst("--backup FILE") + " " + flags)
+			n.run(recoverLine(&process{line: plain(1, "n1", flags)}, "--backup FILE"))
 			n.serve(flags)
 			n.expectAbove(issued, 1)
 		},
@@ -80,13 +80,13 @@ func TestAdviceOfBootstrapBesideOtherData(t *testing.T) {
 			n.serve(trialFlags)
 			n.expectNext(issued + 1)
 		},
-		"RestoreItWithPeers": func(n *network) {
+		"PeersStayClosed": func(n *network) {
 			n.leaveTrial()
 			n.run(n.advice(refused, "seqctl backup [^,]+"))
 			n.startBesideTrial("backups")
 			n.awaitClosed()
-			n.run(ctlAt(1) + "restore FILE --yes")
-			n.expectAbove(issued, 1)
+			n.fails(ctlAt(1)+"restore FILE --merge --yes", "a restore cannot open it")
+			n.fails(ctlAt(1)+"--timeout 2s alloc 7", "closed")
 		},
 	})
 }

@@ -129,7 +129,7 @@ func TestUnreachableBucketDelaysOnlyARestartOfAllStores(t *testing.T) {
 	waits := c.ctl + "--timeout 5s status | grep 'Set s1 waits for its bucket'"
 	c.eventually(waits)
 	c.fails(c.ctl+"--timeout 2s alloc 7", "waits for its bucket")
-	c.run("! " + c.ctl + "--timeout 5s status | grep -E 'seqsvr recover|backups fail'")
+	c.run("! " + c.ctl + "--timeout 5s status | grep -E 'Recover lost data|backups fail'")
 	stop(c.nodes...) // The remedy may need a stop, which has nothing to release.
 	for _, p := range c.nodes {
 		p.start()
@@ -148,6 +148,8 @@ func TestUnreachableBucketDelaysOnlyARestartOfAllStores(t *testing.T) {
 	c.fails(c.ctl+"reopen --new --yes", "make the bucket readable")
 	outage.Store(false)
 	c.fails(c.ctl+"reopen --new --yes", "has existed before")
-	c.run(c.ctl + "restore s3://backups/chat --yes")
+	c.loseEverything()
+	c.run(recoverLine(c.nodes[0], "--backup s3://backups/chat"))
+	startAll(c.nodes...)
 	c.allocAbove(last)
 }
