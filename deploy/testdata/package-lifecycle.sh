@@ -101,6 +101,7 @@ separate_tiers() {
     grep -F "qr(^$tier\\.service$)" /etc/needrestart/conf.d/$tier.conf
     launch
   done
+  timeout 60 sh -c 'until seqctl current 42 >/dev/null 2>&1; do sleep 0.2; done'
   next_is 1
 }
 
