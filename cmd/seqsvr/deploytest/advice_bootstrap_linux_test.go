@@ -190,9 +190,9 @@ func TestAdviceOfBootstrapWithoutData(t *testing.T) {
 			n.eventually("seqctl verify 'my data/backups' | grep ' 1 keys'")
 			stop(node)
 			n.run("dd if=/dev/zero of='my data/state.db' bs=4096 count=4 conv=notrunc")
-			n.advice("timeout 60 "+node.line, "use seqsvr recover")
+			n.advice("timeout 60 "+node.line, "keep the directory, and recover the Set")
 			refusal := n.advice(recoverLine(node, ""), ".*my data/state.db is corrupt.*")
-			if strings.Contains(refusal, "seqsvr recover") {
+			if strings.Contains(refusal, "Recover lost data") {
 				n.Errorf("recover advises itself: %s", refusal)
 			}
 			flags := strings.ReplaceAll(n.find(refusal, "as in (--backup '.*' --exclude '.*')"), "'", `"`) // The line is in single quotes.

@@ -70,7 +70,7 @@ func TestAdviceOfRestore(t *testing.T) {
 			set := lostSet()
 			set.Rooms["conv"] = issued
 			n.save("saved/b", set, 0)
-			node := n.serve("--spaces uid:uid,orders:name,conv:uid --backup-dir ''")
+			node := n.serve("--spaces uid:uid,orders:name,conv:uid --backup-dir=")
 			n.advice(restore+"saved/b", "use a cluster that lacks that space")
 			n.wipe(node)
 			n.serve("--spaces uid:uid,orders:name")
