@@ -122,7 +122,7 @@ func TestMigrationCannotBeForciblyAbortedOnceTargetOwnsKeys(t *testing.T) {
 		id := w.move("s1", "s2", uids(0, 599))
 		testenv.Eventually(t, 10*time.Second, "the loss", cut.Load)
 		time.Sleep(10 * time.Second)
-		if rep := w.abort(id, true); !strings.Contains(rep.GetRefusal().GetMessage(), "restore it from a backup") {
+		if rep := w.abort(id, true); !strings.Contains(rep.GetRefusal().GetMessage(), "or recover it") {
 			t.Errorf("a committed part was given up: %v", rep)
 		}
 		w.setDown("s2", false)

@@ -190,7 +190,7 @@ func (svc *Service) checkLost(ctx context.Context, id sets.MoveID) error {
 }
 
 func committed(m *sets.Move) error {
-	return fmt.Errorf("move %d has given %s to set %q already, which alone knows its numbers: bring a majority of its stores back, or restore it from a backup", m.ID, m.PartRange, m.To)
+	return fmt.Errorf("move %d has given %s to set %q already, which alone knows its numbers: bring a majority of its stores back, or recover it", m.ID, m.PartRange, m.To)
 }
 
 // endWithoutTarget ends an aborted migration whose target Set is lost. This is safe because the
