@@ -289,8 +289,11 @@ func TestEachSetIsRecoveredAloneWithAndWithoutItsBackup(t *testing.T) {
 		d.issue(70+round, 3000)
 		for _, m := range d.p.AllocsOf(c.set) {
 			m.Kill()
-			_, err := app.AllocMany(t.Context(), []client.Request{{Key: client.UID(1), N: 1}, {Key: client.UID(300), N: 1}, {Key: client.UID(1 << 20), N: 1}})
-			must(t, err)
+			for _, uid := range []uint64{1, 300, 1 << 20} {
+				// With a request ID, the client repeats a call that has met the dead node's connection.
+				_, err := app.Alloc(t.Context(), client.UID(uid), client.WithRequestIDText(fmt.Sprint(round, m.ID)))
+				must(t, err)
+			}
 			d.start([]*Process{m})
 		}
 	}
