@@ -108,7 +108,7 @@ func (n *Combined) awaitMembership(ctx context.Context, cfg *StoreConfig) {
 			return
 		case !n.admission.admitted.Load(), n.admission.refused.Err() != nil, n.alloc.Leader() == "":
 		case n.admission.mustJoin.Load(), !cfg.Bootstrap && !recorded && (listed || stores == 0):
-			if err := n.join(ctx, cfg); err != nil && ctx.Err() == nil {
+			if err := join(ctx, cfg, n.alloc.admin.AddStore); err != nil && ctx.Err() == nil {
 				cfg.Logger.Warn("could not join the cluster; retrying", zap.Error(err))
 			}
 			notify.Pause(ctx, joinRetry)
@@ -116,8 +116,9 @@ func (n *Combined) awaitMembership(ctx context.Context, cfg *StoreConfig) {
 	}
 }
 
-func (n *Combined) join(ctx context.Context, cfg *StoreConfig) error {
-	reply, err := n.alloc.admin.AddStore(ctx, &seqpb.AddStoreRequest{Id: cfg.ID, RaftAddr: cfg.RaftAddr, Addr: cfg.RPCAddr})
+// join asks the leader to add this store to its Set.
+func join(ctx context.Context, cfg *StoreConfig, addStore func(context.Context, *seqpb.AddStoreRequest) (*seqpb.StoreChangeReply, error)) error {
+	reply, err := addStore(ctx, &seqpb.AddStoreRequest{Id: cfg.ID, RaftAddr: cfg.RaftAddr, Addr: cfg.RPCAddr})
 	if err == nil && reply.Refusal != nil {
 		return errors.New(reply.Refusal.Message)
 	}

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	"go.uber.org/zap"
@@ -67,9 +66,5 @@ func (a *admission) askToJoin(ctx context.Context, leader string) error {
 		return err
 	}
 	defer conn.Close()
-	reply, err := conn.AddStore(ctx, &seqpb.AddStoreRequest{Id: a.cfg.ID, RaftAddr: a.cfg.RaftAddr, Addr: a.cfg.RPCAddr})
-	if err == nil && reply.Refusal != nil {
-		return errors.New(reply.Refusal.Message)
-	}
-	return err
+	return join(ctx, a.cfg, conn.AddStore)
 }
