@@ -94,9 +94,6 @@ func (p *Rebuild) load(keys *disk.Store) (*state.State, error) {
 	return st, nil
 }
 
-// logoutsSince is the first cluster version that stores logouts.
-const logoutsSince = 11
-
 // movesSkipped exceeds any plausible number of migrations since a backup. The other Sets remember their
 // IDs, and would refuse a new migration that had one of them. They also learn that those are over.
 const movesSkipped = 10_000
@@ -106,7 +103,7 @@ func (p *Rebuild) advance(st *state.State) error {
 	// The reopenings below need the rules of this release, and no other replica has applied older ones.
 	st.Version = max(st.Version, state.MinVersion)
 	raiseVersionsToClock(&st.Meta, time.Now())
-	if st.Directory != nil && st.ClusterVersion() >= logoutsSince { // The backup may lack a logout.
+	if st.Directory != nil && st.ClusterVersion() >= state.LogoutsVersion { // The backup may lack a logout.
 		st.Users = st.Users.WithAllLoggedOut(time.Now())
 	}
 	for _, r := range p.Reopens {
