@@ -290,10 +290,7 @@ func TestFirstSetIsRecoveredAtEachStepOfADrop(t *testing.T) {
 				if c.fromBackup {
 					p.swapDisk(store, saved[store])
 				}
-				testenv.Must(p.t, p.recoverOn(store, func(own *state.Meta) *state.Meta {
-					current, _ := p.reconcile(own)
-					return current
-				}))
+				p.recoverBesideSurvivors(store)
 				p.startStore(store)
 				p.startAlloc(first.allocs[0])
 				p.expectLoss(second.allocs[0])

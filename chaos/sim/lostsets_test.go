@@ -33,10 +33,7 @@ func TestMigrationEndsAfterASetIsLostAtAnyStep(t *testing.T) {
 				if fromBackup {
 					p.swapDisk(store, saved[store])
 				}
-				testenv.Must(p.t, p.recoverOn(store, func(own *state.Meta) *state.Meta {
-					current, _ := p.reconcile(own)
-					return current
-				}))
+				p.recoverBesideSurvivors(store)
 				p.startStore(store)
 				p.startAlloc(set.allocs[0])
 				p.expectMigrated(to)
@@ -257,4 +254,12 @@ func (p *play) expectMigrated(to string) {
 	for _, uid := range lossUIDs {
 		p.mustAllocIn(to, uid, 5, 10*time.Second)
 	}
+}
+
+// recoverBesideSurvivors recovers a Set on a store, with the key ranges that the other Sets show.
+func (p *play) recoverBesideSurvivors(store string) {
+	testenv.Must(p.t, p.recoverOn(store, func(own *state.Meta) *state.Meta {
+		current, _ := p.reconcile(own)
+		return current
+	}))
 }
