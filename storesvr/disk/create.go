@@ -16,7 +16,7 @@ import (
 // not a setting, so that it is lost together with the data. It is deleted once the node has a bootstrap ID.
 const permitFile = "new-cluster"
 
-// permitText is followed by the time at which the permit was given.
+// permitText explains the file to whoever finds it. The file's last line is the time at which the permit was given.
 const permitText = "This file lets the node bootstrap a new cluster, whose counters start at 1. The node then deletes it.\n"
 
 // permitLifetime bounds the harm of a permit that no start has used, such as one that is hidden under a mount
@@ -79,7 +79,8 @@ func MayBootstrap(dir string) (bool, error) {
 	if err != nil {
 		return false, &format.IOError{Path: path, Op: "read", Err: err}
 	}
-	given, err := time.Parse(time.RFC3339, strings.TrimSpace(strings.TrimPrefix(string(text), permitText)))
+	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
+	given, err := time.Parse(time.RFC3339, lines[len(lines)-1])
 	// A date in the future shows a wrong clock, so the permit's age is unknown.
 	if err != nil || max(time.Since(given).Abs(), time.Since(info.ModTime()).Abs()) > permitLifetime {
 		return false, ErrPermitExpired
