@@ -316,7 +316,7 @@ func (b backend) Gaps(r *dispatch.Request) error {
 	gaps, err := status.ParseGapsOf(len(r.Items), found.Gaps)
 	for i := range gaps {
 		if it := &r.Items[i]; it.Pending() {
-			it.Gaps, it.MaxSeq = gaps[i], -1
+			it.Gaps = gaps[i]
 			if i < len(found.Bounds) {
 				it.MaxSeq = int64(found.Bounds[i])
 			}

@@ -26,7 +26,7 @@ type KeyGaps struct {
 	Key  Key
 	Gaps []Gap
 	// MaxSeq is the key's bound: the highest number that the stores have reserved or issued. If the key's
-	// owner is lost, its next gap ends there. It is -1 if the servers did not say.
+	// owner is lost, its next gap ends there.
 	MaxSeq int64
 	Err    error
 }
@@ -83,7 +83,7 @@ func sendGaps(ctx context.Context, conn frames.Conn, mapVersion uint64, batch []
 		return fmt.Errorf("%w: %v", errMalformed, err)
 	}
 	for i, k := range batch {
-		k.reply.tookMs, out[k.index] = rep.TookMs, KeyGaps{MaxSeq: -1} // The result of an earlier attempt may have been refused.
+		k.reply.tookMs, out[k.index] = rep.TookMs, KeyGaps{} // The result of an earlier attempt may have been refused.
 		if i < len(rep.MaxSeq) {
 			out[k.index].MaxSeq = rep.MaxSeq[i]
 		}

@@ -50,7 +50,7 @@ type Item struct {
 	Gaps []status.Gap
 	// InGaps counts the numbers after Last that lie in gaps. It is -1 unless the gaps were read.
 	InGaps int64
-	// MaxSeq is the key's bound, which Gaps reads too. It is -1 if the stores did not say.
+	// MaxSeq is the key's bound, which Gaps reads too.
 	MaxSeq int64
 	// WindowSinceMs is the Unix time since which request IDs are remembered.
 	WindowSinceMs uint64

@@ -978,7 +978,7 @@ func (x *Gap) GetIndex() uint32 {
 type GapsReply struct {
 	Gaps []*Gap `protobuf:"bytes,1,rep,name=gaps,proto3" json:"gaps,omitempty"`
 
-	// For each key: the highest number that the stores have reserved or issued, or -1 if they did not say.
+	// For each key: the highest number that the stores have reserved or issued.
 	MaxSeq []int64 `protobuf:"varint,2,rep,packed,name=max_seq,proto3" json:"max_seq,omitempty"`
 
 	// As in AllocReply.

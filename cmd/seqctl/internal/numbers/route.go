@@ -64,7 +64,7 @@ func (j *RouteJSON) readNumbers(ctx context.Context, cl *client.Client, key clie
 	}
 	j.Current = &current
 	found, err := cl.GapsMany(ctx, []client.Key{key})
-	if err == nil && found[0].MaxSeq >= 0 {
+	if err == nil && found[0].MaxSeq >= current {
 		j.MaxSeq = &found[0].MaxSeq
 	}
 	return err
