@@ -210,7 +210,8 @@ func (s *Server) beginCall() bool {
 func (s *Server) middleware(lim *limits, guard *access.Guard, metrics Metrics) endpoint.Middleware {
 	return func(next endpoint.Endpoint) endpoint.Endpoint {
 		return func(ctx context.Context, req, resp any) error {
-			stack.Grow() // Kitex starts a goroutine for nearly every call.
+			// Kitex starts a goroutine for nearly every call. In BenchmarkCallCost, this saves a fifth of a gRPC call's CPU time.
+			stack.Grow()
 			if !s.beginCall() {
 				return encodeStatus(ErrStopping).Err()
 			}
