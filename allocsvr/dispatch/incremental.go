@@ -77,6 +77,7 @@ func (s *Seq) CurrentIncremental(l *access.Login, q *seqpb.CurrentRequest, rep *
 	return s.current(Caller{Protocol: s.protocol, Login: l, BeforeWait: wait}, q, rep, early)
 }
 
+// positions returns the Index of a reply to the items that are done, or to those that are not.
 func (r *Request) positions(done bool) (list []uint32) {
 	for i := range r.Items {
 		if r.Items[i].done == done {
@@ -84,18 +85,4 @@ func (r *Request) positions(done bool) (list []uint32) {
 		}
 	}
 	return list
-}
-
-func answers(items []Item, index []uint32, more bool) int {
-	if more || len(index) > 0 {
-		return len(index)
-	}
-	return len(items)
-}
-
-func answered(items []Item, index []uint32, i int) *Item {
-	if len(index) > 0 {
-		i = int(index[i])
-	}
-	return &items[i]
 }

@@ -10,6 +10,41 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
+// Each handler in this file decodes a request into items, runs them, and encodes their results.
+//
+// Usually one reply answers all keys, in the order of the request. Over frames, an Alloc or a Current may
+// instead get several replies, so that the keys in memory need not wait for those that need the stores:
+//
+//	Index      More   the reply answers
+//	empty      false  all keys
+//	empty      true   no key; it only lets the SDK send its next batch (firstreply.go)
+//	positions  true   the keys at those positions of the request
+//	positions  false  those keys, which are the last
+//
+// A reply's other lists, and the indexes in them, refer to the keys that it answers. The handlers set Index and
+// More first, and the encoders follow them. incremental.go sends the later replies of an Alloc.
+
+// answers is the items that one reply answers.
+type answers struct {
+	items []Item
+	index []uint32
+	more  bool
+}
+
+func (a *answers) len() int {
+	if a.more || len(a.index) > 0 {
+		return len(a.index)
+	}
+	return len(a.items)
+}
+
+func (a *answers) at(i int) *Item {
+	if len(a.index) > 0 {
+		i = int(a.index[i])
+	}
+	return &a.items[i]
+}
+
 // Routes is a node's routing table.
 type Routes interface {
 	GetRoutes(context.Context, *seqpb.RoutesRequest) (*seqpb.RouteTable, error)
@@ -32,6 +67,7 @@ var _ seqpb.Seq = (*Seq)(nil)
 // Seq returns the Seq service for the given protocol, which must be Frames or GRPC.
 func (p *Pipeline) Seq(protocol Protocol) *Seq { return &Seq{p, protocol} }
 
+// reply returns either the reply or the error.
 func reply[R any](rep *R, err error) (*R, error) {
 	if err != nil {
 		return nil, err
@@ -63,14 +99,13 @@ func (s *Seq) alloc(c Caller, q *seqpb.AllocRequest, rep *seqpb.AllocReply) erro
 	})
 }
 
-// encodeAlloc writes the results of the items listed in rep.Index to rep. If rep.Index is empty and
-// rep.More is false, it writes the results of all items.
+// encodeAlloc writes the results of the items that rep answers. It adds the routes that the caller lacks.
 func (s *Seq) encodeAlloc(rep *seqpb.AllocReply, r *Request, callerMap, callerSet uint64) {
-	items := r.Items
+	answered := answers{r.Items, rep.Index, rep.More}
 	rep.Congested, rep.TookMs = s.p.Congested(Alloc), r.tookMs()
-	rep.First = zeros(rep.First, answers(items, rep.Index, rep.More))
+	rep.First = zeros(rep.First, answered.len())
 	for i := range rep.First {
-		it := answered(items, rep.Index, i)
+		it := answered.at(i)
 		rep.WindowSinceMs = max(rep.WindowSinceMs, it.WindowSinceMs)
 		if it.Err != nil {
 			rep.Failures = append(rep.Failures, failureOf(it.Err).At(i))
@@ -98,8 +133,8 @@ func (s *Seq) CurrentInline(l *access.Login, q *seqpb.CurrentRequest, rep *seqpb
 	return s.current(Caller{Protocol: s.protocol, Login: l, BeforeWait: wait}, q, rep, nil)
 }
 
-// current serves a read request. If early is not nil and some keys would block, current first calls
-// early with a partial reply for the keys that are ready.
+// current serves a read request, which is a Diff if it has the readers' last numbers. If early is not nil, it
+// may get a first reply.
 func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply, early func(*seqpb.CurrentReply)) error {
 	op := Current
 	if len(q.Last) > 0 {
@@ -115,15 +150,8 @@ func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply
 				return err
 			}
 		}
-		// In an exact space the early reply is empty, and only invites the next request.
-		if early != nil && !(r.Items[0].Space.Exact && s.p.Congested(op)) {
-			if r.TryRun(); r.err == nil && r.Pending() {
-				first := &seqpb.CurrentReply{Index: r.positions(true), More: true}
-				s.encodeCurrent(first, r, q)
-				rep.Index = r.positions(false)
-				r.turn.Leave() // A slow reader can block the reply.
-				early(first)
-			}
+		if early != nil {
+			rep.Index = s.answerEarly(r, q, early)
 		}
 		if err := r.runBatch(); err != nil {
 			return err
@@ -133,15 +161,32 @@ func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply
 	})
 }
 
+// answerEarly sends the keys that are in memory ahead, if others must wait. It returns the Index of the last reply.
+func (s *Seq) answerEarly(r *Request, q *seqpb.CurrentRequest, send func(*seqpb.CurrentReply)) (rest []uint32) {
+	// In an exact space the early reply is empty, and only invites the next request.
+	if r.Items[0].Space.Exact && s.p.Congested(r.op) {
+		return nil
+	}
+	if r.TryRun(); r.err != nil || !r.Pending() {
+		return nil
+	}
+	first := &seqpb.CurrentReply{Index: r.positions(true), More: true}
+	s.encodeCurrent(first, r, q)
+	r.turn.Leave() // A slow reader can block the reply.
+	send(first)
+	return r.positions(false)
+}
+
+// encodeCurrent is like encodeAlloc, for a read.
 func (s *Seq) encodeCurrent(rep *seqpb.CurrentReply, r *Request, q *seqpb.CurrentRequest) {
-	items := r.Items
+	answered := answers{r.Items, rep.Index, rep.More}
 	rep.Congested, rep.TookMs = s.p.Congested(Current), r.tookMs()
-	rep.Current = zeros(rep.Current, answers(items, rep.Index, rep.More))
+	rep.Current = zeros(rep.Current, answered.len())
 	if len(q.Last) > 0 {
 		rep.InHoles = make([]int64, len(rep.Current))
 	}
 	for i := range rep.Current {
-		if it := answered(items, rep.Index, i); it.Err != nil {
+		if it := answered.at(i); it.Err != nil {
 			rep.Failures = append(rep.Failures, failureOf(it.Err).At(i))
 		} else {
 			rep.Current[i] = uint64(it.Value)
@@ -248,6 +293,7 @@ func (r *Request) runBatch() error {
 	return err
 }
 
+// zeros returns n zeros, in the memory of b if that suffices.
 func zeros(b []uint64, n int) []uint64 {
 	b = slices.Grow(b[:0], n)[:n]
 	clear(b)

@@ -23,7 +23,7 @@ var (
 	ErrClosed = errors.New("reservation queue is closed")
 )
 
-// Lane is the priority class of an item.
+// Lane is the priority class of an item. The queue has one list for each, and a batch takes from them in this order.
 type Lane uint8
 
 const (
@@ -125,12 +125,15 @@ type Queue struct {
 	cfg      QueueConfig
 	throttle *admission.Throttle
 
-	mu       sync.Mutex
-	lane     [lanes][]Item
-	oldest   time.Time // when the oldest queued prefetch was submitted
-	closed   bool
-	flying   int
-	stats    Stats
+	mu   sync.Mutex
+	lane [lanes][]Item
+	// oldest is when the oldest queued prefetch was submitted. The zero time makes the prefetches due at once.
+	oldest time.Time
+	closed bool
+	// flying counts the items that have left their lanes, and are not done yet.
+	flying int
+	stats  Stats
+	// answered holds the batches whose replies the sender has yet to handle.
 	answered []*batch
 
 	wake   chan struct{} // signaled on a submission or a reply
@@ -259,53 +262,63 @@ func (q *Queue) settle(items []Item, results []state.OpResult, err error) {
 	}
 }
 
-// take adds up to n items to a batch, and keeps their order within each priority class. Urgent
-// items go first, but each class is guaranteed an eighth of the batch, so that none starves.
-// Releases are added only if releases is set, and make the batch go alone.
-func (q *Queue) take(b *batch, n int, releases bool) {
+// take moves up to room items from the lanes to a batch, and keeps their order within each lane. It leaves the
+// releases queued unless withReleases is set.
+func (q *Queue) take(b *batch, room int, withReleases bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	var have, share [lanes]int
-	left := n
-	for l := range q.lane {
-		if Lane(l) != Release {
-			have[l] = len(q.lane[l])
-		} else if releases {
-			have[l] = q.releasesThatFit(b)
-		}
-		share[l] = min(have[l], n/8)
-		left -= share[l]
+	ready := [lanes]int{Urgent: len(q.lane[Urgent]), Prefetch: len(q.lane[Prefetch])}
+	if withReleases {
+		ready[Release] = q.releasesThatFit(b)
 	}
-	for l := range q.lane {
-		more := min(left, have[l]-share[l])
-		left -= more
-		k := share[l] + more
-		switch Lane(l) {
-		case Urgent:
-			b.callers += k
-		case Release:
-			b.alone = b.alone || k > 0
-			for _, it := range q.lane[l][:k] {
-				b.heavy += heavyWeight(it)
-			}
-		}
-		b.items = append(b.items, q.lane[l][:k]...)
-		q.flying += k
-		clear(q.lane[l][:k]) // The items may be large.
-		q.lane[l] = q.lane[l][k:]
-		if len(q.lane[l]) == 0 {
-			q.lane[l] = nil
-		} else if Lane(l) == Prefetch {
-			q.oldest = time.Time{} // Send the remaining prefetches without further delay.
-		}
+	share, full := shareOut(room, ready)
+
+	b.callers += share[Urgent]
+	for _, it := range q.lane[Release][:share[Release]] {
+		b.heavy += heavyWeight(it)
 	}
 	// A full batch may have left operations on the same keys in the queue. To keep them in order,
 	// send no other batch until this one completes.
-	b.alone = b.alone || left == 0
+	b.alone = b.alone || full || share[Release] > 0
+
+	for l := range lanes {
+		b.items = q.pop(b.items, l, share[l])
+	}
+	if len(q.lane[Prefetch]) > 0 {
+		q.oldest = time.Time{} // Send the remaining prefetches without further delay.
+	}
 }
 
-// releasesThatFit returns how many of the queued releases the weight of a batch allows. The first heavy
-// item always fits. The caller must hold q.mu.
+// shareOut divides the room in a batch among the items that are ready in each lane. Each lane is guaranteed an
+// eighth, so that none starves. The rest goes to the lanes in the order of their priority.
+func shareOut(room int, ready [lanes]int) (share [lanes]int, full bool) {
+	left := room
+	for l := range share {
+		share[l] = min(ready[l], room/8)
+		left -= share[l]
+	}
+	for l := range share {
+		more := min(ready[l]-share[l], left)
+		share[l] += more
+		left -= more
+	}
+	return share, left == 0
+}
+
+// pop moves the first n items of a lane to the end of items. The caller must hold q.mu.
+func (q *Queue) pop(items []Item, l Lane, n int) []Item {
+	items = append(items, q.lane[l][:n]...)
+	q.flying += n
+	clear(q.lane[l][:n]) // The items may be large.
+	if q.lane[l] = q.lane[l][n:]; len(q.lane[l]) == 0 {
+		q.lane[l] = nil
+	}
+	return items
+}
+
+// releasesThatFit returns how many of the queued releases a batch can add. Apart from its limit on items, the
+// weights of its Heavy items may not exceed BatchOps, because each carries many counters. The first one always
+// fits. The caller must hold q.mu.
 func (q *Queue) releasesThatFit(b *batch) int {
 	queued := q.lane[Release]
 	queued = queued[:min(len(queued), q.cfg.BatchOps)]
@@ -327,21 +340,13 @@ func heavyWeight(it Item) int {
 	return 0
 }
 
-// abandon closes the queue and fails the items that were never sent.
+// abandon fails the items that were never sent. The queue is closed, so no more can arrive.
 func (q *Queue) abandon() {
-	for {
-		q.mu.Lock()
-		q.closed = true
-		var rest []Item
-		for l := range q.lane {
-			rest = append(rest, q.lane[l]...)
-			q.lane[l] = nil
-		}
-		q.flying += len(rest)
-		q.mu.Unlock()
-		if len(rest) == 0 {
-			return
-		}
-		q.settle(rest, nil, ErrClosed)
+	q.mu.Lock()
+	var rest []Item
+	for l := range lanes {
+		rest = q.pop(rest, l, len(q.lane[l]))
 	}
+	q.mu.Unlock()
+	q.settle(rest, nil, ErrClosed)
 }

@@ -1,12 +1,23 @@
 package leader
 
 import (
+	"slices"
+
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/placement"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
 )
+
+// This file limits how many counters travel between AllocSvrs at once.
+//
+// An owner that gives up a section sends its counters to the stores, as a parcel. The section is then packed,
+// and nobody serves it until its next owner has loaded the parcel. A handover thus has two steps, and the leader
+// paces each by removing some of them from its decision. The next decision proposes them again.
+//
+//	decision.revoke  the old owner must pack the section  paceHandovers
+//	decision.assign  the next owner must load it          paceLoads
 
 const (
 	// loadingKeysMax is how many packed keys an AllocSvr may have yet to load before it is assigned no
@@ -37,23 +48,20 @@ func (s *situation) paceLoads(d *decision) {
 	if len(d.assign) == 0 {
 		return
 	}
-	_, behind := loading(s.meta)
-	var now []state.Assignment
-	for _, a := range d.assign {
-		keys := parcel.Keys(s.meta.Parcels[a.Section]...)
-		if keys > 0 && behind[a.To] >= loadingKeysMax {
+	_, toLoad := loading(s.meta)
+	d.assign = slices.DeleteFunc(d.assign, func(a state.Assignment) (postponed bool) {
+		packedKeys := parcel.Keys(s.meta.Parcels[a.Section]...)
+		if packedKeys > 0 && toLoad[a.To] >= loadingKeysMax {
 			d.awaitsLoads = true
-			continue
+			return true
 		}
-		behind[a.To] += keys
-		now = append(now, a)
-	}
-	d.assign = now
+		toLoad[a.To] += packedKeys
+		return false
+	})
 }
 
 // paceHandovers postpones handovers until the earlier ones are served, so that a section is unavailable
-// for only a few commits. A section without a next owner is exempt, because nobody would serve it
-// sooner. So is one that is not being served.
+// for only a few commits.
 //
 // Handovers give way to callers like other bulk work, unless they are awaited, as by a stop or a drain.
 func (s *situation) paceHandovers(d *decision, sections []placement.Section, awaited bool) {
@@ -61,35 +69,36 @@ func (s *situation) paceHandovers(d *decision, sections []placement.Section, awa
 	if s.callersWait && !awaited {
 		limit = admission.BusyKeys
 	}
-	// A new leader knows no section's size until its owner's first heartbeat.
-	weight := func(sec *placement.Section) uint64 {
+	// A new leader knows no section's size until its owner's first heartbeat, and so moves such sections singly.
+	keysOf := func(sec *placement.Section) uint64 {
 		if s.loads[sec.Owner] == nil {
 			return limit
 		}
 		return sec.Keys
 	}
-	var moving uint64
-	_, behind := loading(s.meta)
-	for _, keys := range behind {
-		moving += keys
+
+	// Keys are under way while their next owner loads them, and before that while their old owner packs them.
+	var underWay uint64
+	_, toLoad := loading(s.meta)
+	for _, keys := range toLoad {
+		underWay += keys
 	}
 	for i := range sections {
 		if sections[i].Moving && sections[i].To != 0 {
-			moving += weight(&sections[i])
+			underWay += keysOf(&sections[i])
 		}
 	}
-	var now []move
-	for _, m := range d.revoke {
+
+	d.revoke = slices.DeleteFunc(d.revoke, func(m move) (postponed bool) {
 		sec := &sections[m.section]
-		exempt := m.to == 0 || sec.Moving || s.meta.Sections[m.section].Packed
 		switch {
-		case exempt:
-		case moving >= limit:
-			continue
+		case m.to == 0: // Without a next owner, nobody would serve the section sooner.
+		case sec.Moving, s.meta.Sections[m.section].Packed: // The section is out of service already.
+		case underWay >= limit:
+			return true
 		default:
-			moving += weight(sec)
+			underWay += keysOf(sec)
 		}
-		now = append(now, m)
-	}
-	d.revoke = now
+		return false
+	})
 }

@@ -9,11 +9,50 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// retagged maps format 1 command tags to current ones, for commands whose fields have not changed.
-var retagged = map[byte]byte{
-	2: 3, 3: 4, 4: 5, 6: 7, 7: 8, 8: 9, 9: 10,
-	16: 19, 17: 20, 21: 24, 22: 25,
-	24: 27, 25: 28, 26: 29, 30: 34, 31: 35, 32: 36,
+// A format 1 command is the byte 1, a tag and its fields. These are the tags that release 0.1.0 wrote. It defined
+// 1 and 11 too, but never wrote them. The current tags differ; see package codec.
+const (
+	tagPutStore    = 2
+	tagDropStore   = 3
+	tagRegister    = 4
+	tagResume      = 5
+	tagExpire      = 6
+	tagLeave       = 7
+	tagAssign      = 8
+	tagSetDraining = 9
+	tagSettle      = 10
+	tagBatch       = 12
+	tagGenesis     = 13
+	tagPutMap      = 14
+	tagFreeze      = 15
+	tagThaw        = 16
+	tagSeal        = 17
+	tagDrop        = 18
+	tagImport      = 19
+	tagActivate    = 20
+	tagDiscard     = 21
+	tagEndMove     = 22
+	tagSweep       = 23
+	tagCreateSet   = 24
+	tagUpdateSet   = 25
+	tagRetireSet   = 26
+	tagStartMove   = 27
+	tagOpenPart    = 28
+	tagCommitPart  = 29
+	tagAbortPart   = 30
+	tagEndPart     = 31
+	tagAbortMove   = 32
+	tagPreload     = 33
+	tagEndPartNext = 34
+)
+
+// sameFields has the commands that differ from their current encoding only by their tag.
+var sameFields = map[byte]state.Command{
+	tagPutStore: state.PutStore{}, tagDropStore: state.DropStore{}, tagRegister: state.Register{},
+	tagExpire: state.Expire{}, tagLeave: state.Leave{}, tagAssign: state.Assign{}, tagSetDraining: state.SetDraining{},
+	tagThaw: state.Thaw{}, tagSeal: state.Seal{}, tagDiscard: state.Discard{}, tagEndMove: state.EndMove{},
+	tagCreateSet: state.CreateSet{}, tagUpdateSet: state.UpdateSet{}, tagRetireSet: state.RetireSet{},
+	tagAbortPart: state.AbortPart{}, tagEndPart: state.EndPart{}, tagAbortMove: state.AbortMove{},
 }
 
 func decodeCommand1(b []byte) (state.Command, error) {
@@ -24,53 +63,56 @@ func decodeCommand1(b []byte) (state.Command, error) {
 }
 
 func (r reader1) command(tag byte) state.Command {
-	if today, same := retagged[tag]; same {
-		return r.current(today, r.rest())
+	if kind, same := sameFields[tag]; same {
+		return r.current(kind, r.rest())
 	}
 	switch tag {
-	case 5: // state.Resume: fill in zeros for two fields that the old format lacks
-		return r.current(6, append(r.rest(), 0, 0))
-	case 10:
+	case tagResume: // Fill in zeros for two fields that the old format lacks.
+		return r.current(state.Resume{}, append(r.rest(), 0, 0))
+	case tagSettle:
 		return state.Settle{Section: r.section(), Epoch: r.epoch(), Done: r.Bool("done"), Keys: list(r, r.key)}
-	case 12: // state.Batch: fill in a zero for a field that the old format lacks
+	case tagBatch: // Fill in a zero for a field that the old format lacks.
 		var fence []byte
 		for _, field := range []string{"session", "incarnation", "batch"} {
 			fence = pack.Uvarint(fence, r.Uvarint(field))
 		}
-		return r.current(1, slices.Concat(fence, []byte{0}, r.rest()))
-	case 13:
+		return r.current(state.Batch{}, slices.Concat(fence, []byte{0}, r.rest()))
+	case tagGenesis:
 		g := r.genesis()
 		g.Directory, g.Ranges = r.Bool("directory"), list(r, r.keyRange)
 		return g
-	case 14:
+	case tagPutMap:
 		return state.PutMap{Published: nested(r, reader1.published)}
-	case 15:
+	case tagFreeze:
 		return state.Freeze{Move: r.moveID(), Part: r.part(), Range: r.keyRange(), To: r.text()}
-	case 18:
+	case tagDrop:
 		return state.Drop{Move: r.moveID(), Part: r.part(), Published: nested(r, reader1.published)}
-	case 19:
+	case tagImport:
 		return state.Import{Move: r.moveID(), Part: r.part(), Range: r.keyRange(), From: r.text(), Records: r.records()}
-	case 20:
+	case tagActivate:
 		return state.Activate{Move: r.moveID(), Part: r.part(), Published: nested(r, reader1.published)}
-	case 23:
+	case tagSweep:
 		return state.Sweep{Keys: list(r, r.key)}
-	case 27:
+	case tagStartMove:
 		return state.StartMove{From: r.text(), To: r.text(), Ranges: list(r, r.keyRange), NowMS: r.Varint("time")}
-	case 28:
+	case tagOpenPart:
 		return state.OpenPart{Move: r.moveID(), Part: r.part(), Range: r.keyRange()}
-	case 29:
+	case tagCommitPart:
 		return state.CommitPart{Move: r.moveID(), Part: r.part(), Keys: r.Uvarint("keys"), Checksum: r.Fixed64("checksum"), FrozenUS: r.Uint32("frozen")}
-	case 33:
+	case tagPreload:
 		return state.Preload{Move: r.moveID(), Range: r.keyRange(), From: r.text(), Records: r.records()}
-	case 34:
+	case tagEndPartNext:
 		return state.EndPart{Move: r.moveID(), Part: r.part(), NowMS: r.Varint("time"), Next: r.keyRange()}
 	}
 	r.Fail("unknown command kind %d", tag)
 	return nil
 }
 
-func (r reader1) current(tag byte, fields []byte) state.Command {
-	c, err := codec.DecodeCommand(append([]byte{1, tag}, fields...))
+// current decodes fields that are in the current encoding of the given kind of command.
+func (r reader1) current(kind state.Command, fields []byte) state.Command {
+	const version = 1 // Later cluster versions have added fields.
+	tag := codec.EncodeCommand(nil, kind)[1]
+	c, err := codec.DecodeCommand(append([]byte{version, tag}, fields...))
 	r.check(err)
 	return c
 }
