@@ -162,11 +162,9 @@ func TestInvalidKeyDoesNotFailRestOfInProcessBatch(t *testing.T) {
 			t.Errorf("ask %d: %+v, want first %d", i, a, want)
 		}
 	}
-	reads := []Read{{Key: uid(0)}, {Key: uid(7)}, {Key: uid(8)}}
-	s.Local().CurrentEach(context.Background(), reads, time.Second)
-	for i, want := range []terms.Seq{6, 1, 0} {
-		if reads[i].Err != nil || reads[i].Value != want {
-			t.Errorf("read %d: %+v, want %d", i, reads[i], want)
+	for u, want := range map[uint64]terms.Seq{0: 6, 7: 1, 8: 0} {
+		if got, err := s.currentOne(t.Context(), uid(u)); err != nil || got != want {
+			t.Errorf("uid %d: %d, %v; want %d", u, got, err, want)
 		}
 	}
 }

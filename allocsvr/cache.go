@@ -12,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/files"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/router"
 )
 
@@ -73,13 +74,8 @@ func saveRoutes(ctx context.Context, path string, hub *router.Hub, saved *router
 	if saved == nil {
 		saved = hub.Load()
 	}
-	pause := time.NewTimer(0)
-	defer pause.Stop()
-	for ctx.Err() == nil {
-		select {
-		case <-pause.C:
-		case <-ctx.Done():
-		}
+	for pause := time.Duration(0); ctx.Err() == nil; pause = saveRoutesEvery {
+		notify.Pause(ctx, pause)
 		// On shutdown, Wait fails and the latest table is saved one last time.
 		t, err := hub.Wait(ctx, saved)
 		if err != nil {
@@ -91,7 +87,6 @@ func saveRoutes(ctx context.Context, path string, hub *router.Hub, saved *router
 			log.Warn("routes not saved", zap.Error(err))
 		}
 		saved = t
-		pause.Reset(saveRoutesEvery)
 	}
 }
 

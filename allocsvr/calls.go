@@ -21,13 +21,10 @@ func (s routeSource) Versions(callerMap, callerSet uint64) (mapVersion, setVersi
 		return 0, 0, nil
 	}
 	t := sv.hub.Load()
-	if r := t.Set(sv.Set()); r != nil {
-		setVersion = r.Version
-	}
 	if callerMap != 0 || callerSet != 0 {
 		changes = t.Behind(sv.Set(), callerMap, callerSet)
 	}
-	return t.Map.Version, setVersion, changes
+	return t.Map.Version, t.VersionOf(sv.Set()), changes
 }
 
 // GetRoutes implements seqpb.Seq.
@@ -93,7 +90,7 @@ func (s *Server) WatchRoutes(req *seqpb.RoutesRequest, stream seqpb.Seq_WatchRou
 			return err
 		}
 		next := s.hub.Load() // includes the changes made during the wait
-		d, news := next.Since(t.Versions())
+		d, news := next.Since(t)
 		if next.ClusterID != t.ClusterID {
 			d, news = next.Whole(), true
 		}

@@ -83,16 +83,6 @@ func startClaim(cfg *Config, log *zap.Logger, id arena.Identity, p arena.Progres
 	return c
 }
 
-// awaitFirst waits for the first round of claims, but not for a store that does not answer.
-func (c *claim) awaitFirst() {
-	late := time.NewTimer(claimWait)
-	defer late.Stop()
-	select {
-	case <-c.tried:
-	case <-late.C:
-	}
-}
-
 // outcome returns the latest answer of a leader. The receiver may be nil.
 func (c *claim) outcome() claimOutcome {
 	if c == nil {

@@ -93,8 +93,8 @@ func TestNodeReportsShorterRequestIDRetentionWhenCacheIsFull(t *testing.T) {
 				if kept < 700 || kept > 1100 {
 					t.Errorf("%d are remembered of at most 1000", kept)
 				}
-				if st := a.Stats(); st.RequestIDsForgotten == 0 || st.RequestIDs > 1200 {
-					t.Errorf("%d ids, %d forgotten", st.RequestIDs, st.RequestIDsForgotten)
+				if st := a.Stats(); st.RequestIDs.Forgotten == 0 || st.RequestIDs.Entries > 1200 {
+					t.Errorf("%d ids, %d forgotten", st.RequestIDs.Entries, st.RequestIDs.Forgotten)
 				}
 				if r := a.report.Load(); r.RequestWindowEffectiveMs < 700 || r.RequestWindowEffectiveMs > 1100 || r.RequestWindowMs != 1_200_000 {
 					t.Errorf("reported a window of %d ms out of %d", r.RequestWindowEffectiveMs, r.RequestWindowMs)

@@ -228,17 +228,13 @@ func (l *leader) Renewed() { l.notifyChange() }
 
 // Load implements storelink.Handler.
 func (l *leader) Load(hb *seqpb.Heartbeat) {
-	t := l.hub.Load()
-	hb.MapVersion, hb.Report = t.Map.Version, l.currentReport()
+	hb.Report = l.currentReport()
 	sv := l.serving.Load()
 	if sv == nil || sv.Lost() {
 		return
 	}
-	if set := t.Set(sv.Set()); set != nil {
-		hb.SetVersion = set.Version
-	}
 	sv.Stage().Sweep()
-	hb.Directive, hb.LastEpoch = sv.CarriedOut(), sv.lastEpochs()
+	hb.LastEpoch = sv.lastEpochs()
 	load := l.load.sample(l.arena, sv)
 	hb.Keys, hb.Rate = uint64(load.keys), load.rate
 	hb.StoreMs = float64(l.queue.Stats().Took) / float64(time.Millisecond)

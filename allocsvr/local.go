@@ -26,15 +26,11 @@ func (s *Server) Local() Local { return Local{s} }
 // the arguments are invalid or the node is not serving. The call waits until ctx's deadline, and no
 // longer than Config.MaxWait.
 func (l Local) AllocOne(ctx context.Context, key terms.Key, n uint32, requestID *[issue.IDBytes]byte) (Result, error) {
-	sv, err := l.s.awaitServing(func() context.Context { return ctx }, l.s.cfg.MaxWait)
-	if err != nil {
+	if _, err := l.s.awaitServing(func() context.Context { return ctx }, l.s.cfg.MaxWait); err != nil {
 		return Result{}, err
 	}
 	asks := [1]Ask{{Key: key, N: n, ID: requestID}}
-	if err := sv.check(&asks[0]); err != nil {
-		return Result{}, err
-	}
-	sv.issuer.Alloc(ctx, asks[:], l.s.cfg.MaxWait)
+	l.AllocEach(ctx, asks[:], l.s.cfg.MaxWait)
 	return asks[0].Result, asks[0].Err
 }
 
@@ -76,25 +72,4 @@ func (l Local) servingFor(keys int) (*serving, error) {
 		sv, err = nil, invalid("%d keys in one request, at most %d are allowed: split it", keys, l.s.cfg.MaxBatchKeys)
 	}
 	return sv, err
-}
-
-// CurrentEach reads the last issued number of each key, and waits as AllocEach does. One invalid
-// key fails all the reads.
-func (l Local) CurrentEach(ctx context.Context, reads []Read, wait time.Duration) {
-	if sv := l.admitReads(reads); sv != nil {
-		sv.issuer.Current(ctx, reads, min(wait, l.s.cfg.MaxWait))
-	}
-}
-
-func (l Local) admitReads(reads []Read) *serving {
-	sv, err := l.servingFor(len(reads))
-	for i := range reads {
-		if err == nil && !sv.Spaces().Have(reads[i].Key) {
-			sv, err = nil, invalid("there is no space %d", reads[i].Key.Space)
-		}
-	}
-	for i := range reads {
-		reads[i].Value, reads[i].Err = 0, err
-	}
-	return sv
 }

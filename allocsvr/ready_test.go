@@ -31,10 +31,6 @@ func TestNonBlockingCallsAnswerOnlyKeysInMemory(t *testing.T) {
 	if cold := issuer.ReadReady(reads); !slices.Equal(cold, []int{1}) || reads[0].Value != 4 || reads[2].Value != 6 {
 		t.Errorf("%v would wait: %+v", cold, reads)
 	}
-	bad := []Read{{Key: uid(0)}, {Key: terms.Key{Space: 99}}}
-	if s.Local().CurrentEach(context.Background(), bad, time.Second); bad[0].Err == nil || bad[1].Err == nil {
-		t.Errorf("a space that does not exist: %+v", bad)
-	}
 }
 
 // A key that appears several times in a request gets its numbers in request order, however many
@@ -69,7 +65,7 @@ func TestNonBlockingCallsDoNotAllocateMemory(t *testing.T) {
 		asks[i], reads[i] = Ask{Key: uid(uint64(i)), N: 1}, Read{Key: uid(uint64(i))}
 	}
 	if n := testing.AllocsPerRun(1000, func() {
-		if len(s.Local().admit(asks).issuer.AllocReady(asks)) != 0 || len(s.Local().admitReads(reads).issuer.ReadReady(reads)) != 0 {
+		if len(s.Local().admit(asks).issuer.AllocReady(asks)) != 0 || len(s.serving.Load().issuer.ReadReady(reads)) != 0 {
 			t.Fatal("not ready")
 		}
 	}); n != 0 {

@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // Resumption is the part of a start that grows with the keys. It holds the arena's lock, which proves
@@ -41,7 +42,7 @@ func Resume(cfg Config, otherBytes int64) (*Resumption, error) {
 	r := &Resumption{log: log, arena: a, verified: make(chan struct{})}
 	if id, progress, bytes := a.Peek(); id.Session != 0 {
 		r.claim = startClaim(&cfg, log, id, progress, allowanceFor(bytes+otherBytes))
-		r.claim.awaitFirst()
+		notify.PauseUnless(r.claim.tried, claimWait) // A store that does not answer must not delay the start.
 	}
 	go r.verify()
 	return r, nil

@@ -133,11 +133,12 @@ func failureOf(err error) *status.Failure {
 
 // currentOne reads one key, and waits for a starting node as AllocOne does.
 func (s *Server) currentOne(ctx context.Context, key terms.Key) (terms.Seq, error) {
-	if _, err := s.awaitServing(func() context.Context { return ctx }, s.cfg.MaxWait); err != nil {
+	sv, err := s.awaitServing(func() context.Context { return ctx }, s.cfg.MaxWait)
+	if err != nil {
 		return 0, err
 	}
 	reads := []Read{{Key: key}}
-	s.Local().CurrentEach(ctx, reads, s.cfg.MaxWait)
+	sv.issuer.ReadCold(ctx, reads, sv.issuer.ReadReady(reads), s.cfg.MaxWait)
 	return reads[0].Value, reads[0].Err
 }
 

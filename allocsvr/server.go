@@ -30,6 +30,9 @@ import (
 
 // Server is one AllocSvr.
 type Server struct {
+	// Seq serves the calls for keys, without forwarding. The Server has methods of its own for the routes.
+	seqpb.Seq
+
 	cfg       Config
 	log       *zap.Logger
 	arena     *arena.Arena
@@ -51,7 +54,6 @@ type Server struct {
 	started         context.CancelFunc
 	changes         *notify.Signal // signals a change of sections, routes or the lease
 	settled         *notify.Signal // signals that queued operations have completed
-	seq             *dispatch.Seq
 	watchLimits     *keywatch.Limits
 	watchHandover   *keywatch.Handover
 	issueCounters   issue.Counters    // cumulative across sessions
@@ -127,7 +129,7 @@ func Start(cfg Config) (_ *Server, err error) {
 	s.guard = cachedUsers(&cfg, log)
 	s.watchHandover = keywatch.NewHandover()
 	s.watchLimits = keywatch.NewLimits(cfg.MaxWatchedKeys, cfg.MaxBatchKeys)
-	s.seq = dispatch.New(s.PipelineConfig()).Seq(dispatch.Frames)
+	s.Seq = dispatch.New(s.PipelineConfig()).Seq(dispatch.Frames)
 	if cfg.Resumption == nil {
 		if cfg.Resumption, err = Resume(cfg, 0); err != nil {
 			return nil, err

@@ -65,30 +65,5 @@ func (s *Server) PipelineConfig() dispatch.Config {
 	}
 }
 
-// Alloc implements seqpb.Seq.
-func (s *Server) Alloc(ctx context.Context, req *seqpb.AllocRequest) (*seqpb.AllocReply, error) {
-	return s.seq.Alloc(ctx, req)
-}
-
-// Current implements seqpb.Seq.
-func (s *Server) Current(ctx context.Context, req *seqpb.CurrentRequest) (*seqpb.CurrentReply, error) {
-	return s.seq.Current(ctx, req)
-}
-
 // Advance is an in-process request to advance one key, together with its result.
 type Advance = issue.Advance
-
-// Advance implements seqpb.Seq.
-func (s *Server) Advance(ctx context.Context, req *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
-	return s.seq.Advance(ctx, req)
-}
-
-// Gaps implements seqpb.Seq. Any node in the keys' Set can answer, whether or not it owns them.
-func (s *Server) Gaps(ctx context.Context, req *seqpb.GapsRequest) (*seqpb.GapsReply, error) {
-	return s.seq.Gaps(ctx, req)
-}
-
-// WatchKeys implements seqpb.Seq. The stream ends once this node serves none of the keys.
-func (s *Server) WatchKeys(req *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysServer) error {
-	return s.seq.WatchKeys(req, stream)
-}

@@ -8,7 +8,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
+	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 )
 
@@ -54,43 +56,32 @@ type Stats struct {
 	// WindowsSent counts the deduplication caches sent to a section's next owner, and WindowsUnsent
 	// those that could not be sent. WindowsTaken counts those received.
 	WindowsSent, WindowsUnsent, WindowsTaken uint64
-	// RequestIDs is the number of entries in the deduplication cache, RequestIDsMax its capacity
-	// and RequestIDBytes its memory use. RequestIDsForgotten counts the entries evicted because the
-	// cache was full.
-	RequestIDs, RequestIDsMax int
-	RequestIDBytes            int64
-	RequestIDsForgotten       uint64
+	// RequestIDs describes the deduplication cache.
+	RequestIDs requestid.Stats
 	// RequestWindow is the configured retention period of request IDs. RequestWindowEffective is
 	// the actual period, which is shorter while a full cache evicts IDs early.
 	RequestWindowEffective, RequestWindow time.Duration
-	// Batches and BatchRetries count the batches sent to the stores and their retries. Queued is
-	// the number of operations waiting to be sent.
-	Batches, BatchRetries uint64
-	Queued                int
-	LeaseRemaining        time.Duration
-	// Operations counts the operations on single keys in the batches.
-	Operations uint64
+	// Queue describes the batches to the stores.
+	Queue          storelink.Stats
+	LeaseRemaining time.Duration
 	// Heartbeat is the round-trip time of the last heartbeat to the store leader.
 	Heartbeat time.Duration
 }
 
 // Stats returns a snapshot of the server's statistics.
 func (s *Server) Stats() Stats {
-	q, a, win := s.queue.Stats(), s.arena.Stats(), s.window.Stats()
+	a, sec, issued := s.arena.Stats(), &s.sectionCounters, &s.issueCounters
 	st := Stats{
-		Keys: a.Keys, ArenaBytes: a.Bytes, ArenaLimit: a.Limit,
-		Reservations: s.sectionCounters.Reservations.Load(), Prefetches: s.sectionCounters.Prefetches.Load(), ColdWaits: s.issueCounters.ColdWaits.Load(), ColdLooks: s.issueCounters.ColdLooks.Load(),
-		Waiting: s.issueCounters.Waiting.Load(), Crowded: s.issueCounters.Crowded.Load(), Watched: s.issueCounters.Watched.Load(), Busy: s.issueCounters.Busy.Load() + q.Refused, Discontinuities: s.sectionCounters.Discontinuities.Load(),
-		Released: s.sectionCounters.Released.Load(), Evicted: s.sectionCounters.Evicted.Load(), Returning: s.sectionCounters.Returning.Load(), Batches: q.Batches, BatchRetries: q.Retries, Queued: q.Queued,
-		LeaseRemaining: s.session.Remaining(), Heartbeat: s.session.Heartbeat(), Rate: s.load.lastRate(),
-		RequestIDs: win.Entries, RequestIDsMax: win.EntriesMax, RequestIDBytes: win.Bytes, RequestIDsForgotten: win.Forgotten,
-		WindowsSent: s.sectionCounters.WindowsSent.Load(), WindowsUnsent: s.sectionCounters.WindowsUnsent.Load(), WindowsTaken: s.sectionCounters.WindowsTaken.Load(),
+		Keys: a.Keys, ArenaBytes: a.Bytes, ArenaLimit: a.Limit, Allocated: sec.Exact.Load(), Rate: s.load.lastRate(),
+		Reservations: sec.Reservations.Load(), Prefetches: sec.Prefetches.Load(), Discontinuities: sec.Discontinuities.Load(),
+		Released: sec.Released.Load(), Loaded: sec.Loaded.Load(), Spilled: sec.Spilled.Load(), Evicted: sec.Evicted.Load(), Returning: sec.Returning.Load(),
+		WindowsSent: sec.WindowsSent.Load(), WindowsUnsent: sec.WindowsUnsent.Load(), WindowsTaken: sec.WindowsTaken.Load(),
+		ColdWaits: issued.ColdWaits.Load(), ColdLooks: issued.ColdLooks.Load(), Waiting: issued.Waiting.Load(), Crowded: issued.Crowded.Load(),
+		Watched: issued.Watched.Load(), watchStreams: s.watchLimits.Streams.Load(), feedLag: issued.Feed.Lag(), feedRestarts: issued.Feed.Restarts.Load(),
+		RequestIDs: s.window.Stats(), Queue: s.queue.Stats(), LeaseRemaining: s.session.Remaining(), Heartbeat: s.session.Heartbeat(),
 	}
+	st.Busy = issued.Busy.Load() + st.Queue.Refused
 	st.RequestWindowEffective, st.RequestWindow = s.window.Retention(s.window.Now())
-	st.Loaded, st.Spilled = s.sectionCounters.Loaded.Load(), s.sectionCounters.Spilled.Load()
-	st.watchStreams = s.watchLimits.Streams.Load()
-	st.feedLag, st.feedRestarts = s.issueCounters.Feed.Lag(), s.issueCounters.Feed.Restarts.Load()
-	st.Allocated, st.Operations = s.sectionCounters.Exact.Load(), q.KeyOps
 	sv := s.serving.Load()
 	if sv == nil {
 		return st
@@ -216,20 +207,20 @@ var metrics = []metric{
 	counter("released_sections_total", "Sections released.", func(s *Stats) float64 { return float64(s.Released) }),
 	counter("evicted_keys_total", "Keys evicted because they were idle or the arena was short of space.", func(s *Stats) float64 { return float64(s.Evicted) }),
 	gauge("returning_keys", "Keys whose release is not acknowledged yet.", func(s *Stats) float64 { return float64(s.Returning) }),
-	gauge("request_ids", "Request IDs in the deduplication cache.", func(s *Stats) float64 { return float64(s.RequestIDs) }),
-	gauge("request_ids_limit", "Capacity of the deduplication cache, in request IDs.", func(s *Stats) float64 { return float64(s.RequestIDsMax) }),
-	gauge("request_id_bytes", "Memory used by the deduplication cache, inside and outside the arena.", func(s *Stats) float64 { return float64(s.RequestIDBytes) }),
+	gauge("request_ids", "Request IDs in the deduplication cache.", func(s *Stats) float64 { return float64(s.RequestIDs.Entries) }),
+	gauge("request_ids_limit", "Capacity of the deduplication cache, in request IDs.", func(s *Stats) float64 { return float64(s.RequestIDs.EntriesMax) }),
+	gauge("request_id_bytes", "Memory used by the deduplication cache, inside and outside the arena.", func(s *Stats) float64 { return float64(s.RequestIDs.Bytes) }),
 	gauge("request_window_effective_seconds", "Age of the youngest request ID that was evicted early, or the configured window if there is none.", func(s *Stats) float64 { return s.RequestWindowEffective.Seconds() }),
 	gauge("request_window_seconds", "Configured deduplication window; during early eviction, that of the space most affected.", func(s *Stats) float64 { return s.RequestWindow.Seconds() }),
-	counter("request_ids_forgotten_total", "Request IDs evicted because the deduplication cache was full.", func(s *Stats) float64 { return float64(s.RequestIDsForgotten) }),
+	counter("request_ids_forgotten_total", "Request IDs evicted because the deduplication cache was full.", func(s *Stats) float64 { return float64(s.RequestIDs.Forgotten) }),
 	counter("handover_keys_loaded_total", "Counters that arrived with their sections and are served from memory.", func(s *Stats) float64 { return float64(s.Loaded) }),
 	counter("handover_keys_spilled_total", "Counters that arrived with their sections, did not fit in the arena, and were written to the stores.", func(s *Stats) float64 { return float64(s.Spilled) }),
 	counter("windows_sent_total", "Deduplication caches sent to a section's next owner.", func(s *Stats) float64 { return float64(s.WindowsSent) }),
 	counter("windows_unsent_total", "Deduplication caches that could not be sent to a section's next owner.", func(s *Stats) float64 { return float64(s.WindowsUnsent) }),
 	counter("windows_taken_total", "Deduplication caches received from a section's previous owner.", func(s *Stats) float64 { return float64(s.WindowsTaken) }),
-	counter("batches_total", "Batches committed by the store group.", func(s *Stats) float64 { return float64(s.Batches) }),
-	counter("batch_retries_total", "Batches retried because their outcome was unknown.", func(s *Stats) float64 { return float64(s.BatchRetries) }),
-	gauge("queued_operations", "Operations waiting for the store group.", func(s *Stats) float64 { return float64(s.Queued) }),
+	counter("batches_total", "Batches committed by the store group.", func(s *Stats) float64 { return float64(s.Queue.Batches) }),
+	counter("batch_retries_total", "Batches retried because their outcome was unknown.", func(s *Stats) float64 { return float64(s.Queue.Retries) }),
+	gauge("queued_operations", "Operations waiting for the store group.", func(s *Stats) float64 { return float64(s.Queue.Queued) }),
 	gauge("keys", "Keys held.", func(s *Stats) float64 { return float64(s.Keys) }),
 	gauge("arena_bytes", "Arena in use.", func(s *Stats) float64 { return float64(s.ArenaBytes) }),
 	gauge("arena_limit_bytes", "Effective arena limit: arena_max_mb, or less if the file system is short of space.", func(s *Stats) float64 { return float64(s.ArenaLimit) }),

@@ -6,15 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// oldSet makes the leader report a cluster version that is too low until it is raised, and counts the
+// oldSet makes the leader report a cluster version that is too low, and counts the
 // messages of the session.
 type oldSet struct {
-	raised                         atomic.Bool
 	welcomes, heartbeats, goodbyes atomic.Int32
 }
 
@@ -29,7 +27,7 @@ func (o *oldSet) install(c *Config) {
 			if m.Goodbye != nil {
 				o.goodbyes.Add(1)
 			}
-			if m.Welcome != nil && !o.raised.Load() {
+			if m.Welcome != nil {
 				o.welcomes.Add(1)
 				m.ClusterVersion = state.MinVersion - 1
 			}
@@ -75,22 +73,5 @@ func TestRefusalOfALowVersionLeavesTheArenaToThePreviousRelease(t *testing.T) {
 			r.t.Error(err)
 		}
 		r.boot("a").wantNext(r.t, uid(1), 2)
-	})
-}
-
-func TestNodeWaitsForANewSetToRaiseItsVersion(t *testing.T) {
-	inRig(t, storetest.Config{}, func(r *rig) {
-		old := &oldSet{}
-		n := r.boot("a", old.install)
-		time.Sleep(3 * time.Second)
-		old.raised.Store(true)
-		select {
-		case err := <-n.Failed():
-			r.t.Fatal(err)
-		case <-time.After(10 * time.Second):
-		}
-		r.store.Assign("a")
-		settle()
-		n.wantNext(r.t, uid(1), 1)
 	})
 }

@@ -23,7 +23,8 @@ func TestAllocationsReadsAndAdvancesWaitAlike(t *testing.T) {
 		},
 		"read": func(ctx context.Context, n *node) error {
 			reads := []Read{{Key: uid(1)}}
-			n.Local().CurrentEach(ctx, reads, timeout)
+			issuer := n.serving.Load().issuer
+			issuer.ReadCold(ctx, reads, issuer.ReadReady(reads), timeout)
 			return reads[0].Err
 		},
 		"advance": func(ctx context.Context, n *node) error {

@@ -8,21 +8,14 @@ import (
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
-// CacheError reports that an existing route cache file cannot be used, or that writing one failed.
+// cacheError reports that an existing route cache file cannot be used, or that writing one failed.
 // The caller can continue by fetching the routes from the cluster.
-type CacheError struct {
-	Path string
-	Err  error
+func cacheError(path string, err error) error {
+	return fmt.Errorf("route cache %s: %w: it is replaced at the next change of routes; delete it if this recurs", path, err)
 }
 
-func (e *CacheError) Error() string {
-	return fmt.Sprintf("route cache %s: %v: it is replaced at the next change of routes; delete it if this recurs", e.Path, e.Err)
-}
-
-func (e *CacheError) Unwrap() error { return e.Err }
-
-// Load reads a table written by Save. It returns os.ErrNotExist if the file is missing, and a
-// *CacheError if the file is truncated, corrupt or in another format.
+// Load reads a table written by Save. It returns os.ErrNotExist if the file is missing, and
+// another error if the file is truncated, corrupt or in another format.
 func Load(path string) (*Table, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -34,11 +27,11 @@ func Load(path string) (*Table, error) {
 		err = fmt.Errorf("larger than %d bytes", CacheBytesMax)
 	}
 	if err != nil {
-		return nil, &CacheError{Path: path, Err: err}
+		return nil, cacheError(path, err)
 	}
 	t, err := Decode(b)
 	if err != nil {
-		return nil, &CacheError{Path: path, Err: err}
+		return nil, cacheError(path, err)
 	}
 	return t, nil
 }
@@ -48,7 +41,7 @@ func Load(path string) (*Table, error) {
 func Save(path string, t *Table) error {
 	// A power failure may undo this write. That is safe, because stale routes only cause redirects.
 	if err := files.Replace(path, Encode(t), 0o600); err != nil {
-		return &CacheError{Path: path, Err: err}
+		return cacheError(path, err)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -69,7 +70,7 @@ func TestDecodeDetectsBitFlipsAndTruncation(t *testing.T) {
 	}
 }
 
-func TestLoadReturnsCacheErrorForBadFile(t *testing.T) {
+func TestLoadReturnsErrorForBadFile(t *testing.T) {
 	good := Encode(demo(t))
 	for name, content := range map[string][]byte{
 		"empty":    {},
@@ -86,14 +87,12 @@ func TestLoadReturnsCacheErrorForBadFile(t *testing.T) {
 			if err := os.WriteFile(path, content, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			var e *CacheError
-			if _, err := Load(path); !errors.As(err, &e) || e.Path != path {
-				t.Fatalf("got %v, want a CacheError", err)
+			if _, err := Load(path); err == nil || !strings.Contains(err.Error(), "route cache "+path) {
+				t.Fatalf("got %v, want an error that names the file", err)
 			}
 		})
 	}
-	var e *CacheError
-	if err := Save(filepath.Join(t.TempDir(), "no", "such", "dir"), demo(t)); !errors.As(err, &e) {
+	if err := Save(filepath.Join(t.TempDir(), "no", "such", "dir"), demo(t)); err == nil {
 		t.Fatalf("saving to nowhere: %v", err)
 	}
 }

@@ -44,30 +44,15 @@ type Change struct {
 	Epoch   terms.Epoch
 }
 
-// Versions holds the version numbers of a route table: one for the Set map, and one for each Set.
-type Versions struct {
-	Map  uint64
-	Sets map[string]uint64
-}
-
-// Versions returns the versions of the table's Set map and of each Set's routes.
-func (t *Table) Versions() Versions {
-	v := Versions{Map: t.Map.Version, Sets: make(map[string]uint64, len(t.Sets))}
-	for _, s := range t.Sets {
-		v.Sets[s.Name] = s.Version
-	}
-	return v
-}
-
 // Whole returns the entire route table in the form of an update.
 func (t *Table) Whole() Delta {
 	d, _ := t.since(0, func(*SetRoutes) (uint64, bool) { return 0, true })
 	return d
 }
 
-// Since returns the changes made after the given versions. It returns false if there are none.
-func (t *Table) Since(known Versions) (Delta, bool) {
-	return t.since(known.Map, func(s *SetRoutes) (uint64, bool) { return known.Sets[s.Name], true })
+// Since returns the changes that the holder of another table lacks. It returns false if there are none.
+func (t *Table) Since(held *Table) (Delta, bool) {
+	return t.since(held.Map.Version, func(s *SetRoutes) (uint64, bool) { return held.VersionOf(s.Name), true })
 }
 
 // SinceOf is like Since, but includes the route changes of only the named Set.

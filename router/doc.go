@@ -9,7 +9,7 @@
 //   - Any sequence of deltas that leads from one version to another, in any order and with any
 //     duplicates, yields the same table as a full fetch.
 //   - A Hub has no queue: a slow watcher skips to the newest table.
-//   - A cache file is either loaded and validated as a whole, or rejected with a CacheError.
+//   - A cache file is either loaded and validated as a whole, or rejected.
 //
 // The Set map has a version that increases by one with each change of the map. Each Set also has
 // its own version, the Raft index of the last change that is visible to clients. Versions of

@@ -21,21 +21,11 @@ type Route struct {
 // Owned reports whether the route has an owner.
 func (r *Route) Owned() bool { return r.Owner.Session != 0 }
 
-// UnassignedError reports that no Set owns the key's position.
-type UnassignedError struct {
-	Key        terms.Key
-	MapVersion uint64
-}
-
-func (e *UnassignedError) Error() string {
-	return fmt.Sprintf("key %v belongs to no set in set map version %d: assign its range to one", e.Key, e.MapVersion)
-}
-
-// Lookup finds the route of a key. The error is an *UnassignedError.
+// Lookup finds the route of a key. It fails if no Set owns the key's position.
 func (t *Table) Lookup(k terms.Key) (Route, error) {
 	i := t.Map.Find(k.Space, k.Position())
 	if i < 0 || t.entrySet[i] < 0 {
-		return Route{}, &UnassignedError{Key: k, MapVersion: t.Map.Version}
+		return Route{}, fmt.Errorf("key %v belongs to no set in set map version %d: assign its range to one", k, t.Map.Version)
 	}
 	set := t.Sets[t.entrySet[i]]
 	r := Route{Set: set.Name, Version: set.Version}

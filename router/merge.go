@@ -63,9 +63,6 @@ func (t *Table) mergeMap(d Delta) (sets.Map, []terms.Space, error) {
 	if d.MapVersion < t.Map.Version {
 		return t.Map, t.Spaces, nil
 	}
-	if err := validateSpaces(d.Spaces); err != nil {
-		return sets.Map{}, nil, err
-	}
 	owned := make(map[string][]sets.Range, len(d.Sets))
 	for _, s := range d.Sets {
 		if _, twice := owned[s.Name]; twice {

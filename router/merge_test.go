@@ -89,7 +89,7 @@ func (h *subscriber) receive(t *rapid.T, d Delta, whole func() Delta) {
 	}
 	for _, held := range h.table.Sets {
 		if next.Map.Version < h.table.Map.Version || next.Set(held.Name).Version < held.Version {
-			t.Fatalf("went back from %v to %v", h.table.Versions(), next.Versions())
+			t.Fatalf("went back from %v to %v", h.table.Whole(), next.Whole())
 		}
 	}
 	h.table = next
@@ -105,16 +105,15 @@ func TestRouteUpdatesInAnyOrderConvergeToSameTable(t *testing.T) {
 			case "step":
 				w.step(t)
 			case "near":
-				if d, ok := w.table(t).Since(near.table.Versions()); ok {
+				if d, ok := w.table(t).Since(near.table); ok {
 					sentNear = append(sentNear, d)
 				}
 			case "far":
-				known := far.table.Versions()
-				if d, ok := near.table.SinceOf("s1", known.Map, known.Sets["s1"]); ok && near.table.Known() {
+				if d, ok := near.table.SinceOf("s1", far.table.Map.Version, far.table.VersionOf("s1")); ok && near.table.Known() {
 					sentFar = append(sentFar, d)
 				}
 			case "far from truth":
-				if d, ok := w.table(t).Since(far.table.Versions()); ok {
+				if d, ok := w.table(t).Since(far.table); ok {
 					sentFar = append(sentFar, d)
 				}
 			case "deliver near":
@@ -129,7 +128,7 @@ func TestRouteUpdatesInAnyOrderConvergeToSameTable(t *testing.T) {
 		}
 		truthTable := w.table(t)
 		for name, h := range map[string]*subscriber{"near": &near, "far": &far} {
-			if d, ok := truthTable.Since(h.table.Versions()); ok {
+			if d, ok := truthTable.Since(h.table); ok {
 				h.receive(t, d, truthTable.Whole)
 			}
 			if got, want := h.table.Whole(), truthTable.Whole(); !reflect.DeepEqual(got, want) {

@@ -29,13 +29,10 @@ func (d Delta) Message() *seqpb.RouteTable {
 // Behind returns the update that brings a caller's route table up to date, or nil if none is
 // needed. The arguments are the versions that the caller has.
 func (t *Table) Behind(set string, mapVersion, setVersion uint64) *seqpb.RouteTable {
-	if s := t.Set(set); mapVersion >= t.Map.Version && (s == nil || setVersion >= s.Version) {
+	if mapVersion >= t.Map.Version && setVersion >= t.VersionOf(set) {
 		return nil
 	}
-	d, news := t.SinceOf(set, mapVersion, setVersion)
-	if !news {
-		return nil
-	}
+	d, _ := t.SinceOf(set, mapVersion, setVersion)
 	return d.Message()
 }
 

@@ -81,10 +81,7 @@ func New(cluster, clusterID string, spaces []terms.Space, m sets.Map, parts ...*
 	if clusterID == "" {
 		return nil, &InvalidError{Reason: "no cluster id"}
 	}
-	if err := validateSpaces(spaces); err != nil {
-		return nil, err
-	}
-	if err := m.Validate(spaces); err != nil {
+	if err := cmp.Or(sets.CheckSpaces(spaces), m.Validate(spaces)); err != nil {
 		return nil, &InvalidError{Reason: err.Error()}
 	}
 	byName := make(map[string]*SetRoutes, len(parts))
@@ -112,23 +109,6 @@ func New(cluster, clusterID string, spaces []terms.Space, m sets.Map, parts ...*
 		}
 	}
 	return t, nil
-}
-
-func validateSpaces(spaces []terms.Space) error {
-	if len(spaces) == 0 {
-		return &InvalidError{Reason: "no spaces"}
-	}
-	for i, s := range spaces {
-		if s.ID == 0 || s.Name == "" || s.Kind != terms.KindUID && s.Kind != terms.KindName {
-			return &InvalidError{Reason: fmt.Sprintf("space %d %q of kind %v: want an id, a name, and kind uid or name", s.ID, s.Name, s.Kind)}
-		}
-		for _, o := range spaces[:i] {
-			if o.ID == s.ID || o.Name == s.Name {
-				return &InvalidError{Reason: fmt.Sprintf("spaces %q (%d) and %q (%d) share a name or id", o.Name, o.ID, s.Name, s.ID)}
-			}
-		}
-	}
-	return nil
 }
 
 func (r *SetRoutes) validate() error {
@@ -204,4 +184,12 @@ func (t *Table) LastRestore() (ms int64) {
 		}
 	}
 	return ms
+}
+
+// VersionOf returns the version of the named Set's routes, or 0 if the table has none.
+func (t *Table) VersionOf(set string) uint64 {
+	if s := t.Set(set); s != nil {
+		return s.Version
+	}
+	return 0
 }

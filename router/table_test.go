@@ -2,7 +2,9 @@ package router
 
 import (
 	"errors"
+	"fmt"
 	"math"
+	"strings"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -55,11 +57,10 @@ func TestLookupFindsTheOwner(t *testing.T) {
 		}
 	}
 	for _, k := range []terms.Key{uid(1 << 32), {Space: 3}, {}} {
-		var e *UnassignedError
-		if _, err := table.Lookup(k); !errors.As(err, &e) || e.Key != k {
-			t.Errorf("%v: got %v, want an UnassignedError", k, err)
+		if _, err := table.Lookup(k); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("key %v belongs to no set", k)) {
+			t.Errorf("%v: got %v, want no Set", k, err)
 		}
-		if _, err := (&Table{}).Lookup(k); !errors.As(err, &e) {
+		if _, err := (&Table{}).Lookup(k); err == nil {
 			t.Errorf("%v in the empty table: got %v", k, err)
 		}
 	}

@@ -226,19 +226,7 @@ func (d *Directory) Move(id MoveID) (Move, bool) {
 }
 
 func (d *Directory) index(id MoveID) int {
-	i, ok := slices.BinarySearchFunc(d.Moves, id, func(m Move, id MoveID) int {
-		switch {
-		case m.ID < id:
-			return -1
-		case m.ID > id:
-			return 1
-		}
-		return 0
-	})
-	if !ok {
-		return -1
-	}
-	return i
+	return slices.IndexFunc(d.Moves, func(m Move) bool { return m.ID == id })
 }
 
 // put stores an updated migration, and trims the history to the last EndedMax ended migrations.

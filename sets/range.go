@@ -38,26 +38,21 @@ func ParseRange(space terms.SpaceID, text string) (Range, error) {
 	if !ok {
 		return Range{}, fmt.Errorf("%w %q: want LO-HI, HI exclusive", ErrBadRange, text)
 	}
-	lo, err := parsePosition(loText)
+	lo, err := strconv.ParseUint(loText, 10, 64)
 	if err != nil {
 		return Range{}, fmt.Errorf("%w %q: LO %q is not an integer in [0, 2^64)", ErrBadRange, text, loText)
 	}
 	if hiText == "" || hiText == whole64 {
-		return Range{Space: space, Lo: lo, Last: math.MaxUint64}, nil
+		return Range{Space: space, Lo: terms.Position(lo), Last: math.MaxUint64}, nil
 	}
-	hi, err := parsePosition(hiText)
+	hi, err := strconv.ParseUint(hiText, 10, 64)
 	if err != nil {
 		return Range{}, fmt.Errorf("%w %q: HI %q is not an integer in [0, 2^64]", ErrBadRange, text, hiText)
 	}
 	if hi <= lo {
 		return Range{}, fmt.Errorf("%w %q: empty, HI is exclusive and must be above LO", ErrBadRange, text)
 	}
-	return Range{Space: space, Lo: lo, Last: hi - 1}, nil
-}
-
-func parsePosition(s string) (terms.Position, error) {
-	n, err := strconv.ParseUint(s, 10, 64)
-	return terms.Position(n), err
+	return Range{Space: space, Lo: terms.Position(lo), Last: terms.Position(hi - 1)}, nil
 }
 
 // Text is the LO-HI form that ParseRange reads, without the space.

@@ -34,10 +34,7 @@ func (e *refusal) text(spaces []terms.Space) string {
 // Text returns the error's message for an operator, with spaces identified by name. The Error
 // method identifies them by ID.
 func Text(err error, spaces []terms.Space) string {
-	var of interface {
-		text(spaces []terms.Space) string
-	}
-	if errors.As(err, &of) {
+	if of, ok := errors.AsType[*refusal](err); ok {
 		return of.text(spaces)
 	}
 	return err.Error()

@@ -22,13 +22,13 @@ func (s *Issuer) PastGaps(r *Read, last terms.Seq) bool { return s.cfg.Arena.Pas
 func (s *Issuer) Diff(ctx context.Context, reads []Read, cold []int, last []terms.Seq, timeout time.Duration) (inGaps []int64) {
 	deadline := time.Now().Add(timeout)
 	stored := make(map[terms.Key]storelink.ReadResult, len(cold))
-	read := func(ctx context.Context, keys []terms.Key, exact bool) ([]terms.Seq, []uint32, []int, error) {
-		results, err := s.cfg.Store.LookupWithGaps(ctx, keys, exact)
+	read := func(ctx context.Context, kind storelink.ReadKind, keys []terms.Key) ([]storelink.ReadResult, error) {
+		kind.WithGaps = true
+		results, err := s.cfg.Store.Lookup(ctx, kind, keys)
 		for i, result := range results {
 			stored[keys[i]] = result
 		}
-		values, presence, elsewhere := storelink.SplitReads(results)
-		return values, presence, elsewhere, err
+		return results, err
 	}
 	s.readCold(ctx, reads, cold, timeout, read)
 
@@ -58,7 +58,7 @@ func (s *Issuer) Diff(ctx context.Context, reads []Read, cold []int, last []term
 	for n, k := range keys {
 		ends[n] = s.cfg.Arena.GapEnd(k)
 	}
-	results, err := s.cfg.Store.LookupWithGaps(ctx, keys, false)
+	results, err := s.cfg.Store.Lookup(ctx, storelink.ReadKind{WithGaps: true}, keys)
 	for n, i := range rest {
 		switch {
 		case err == nil:

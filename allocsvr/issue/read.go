@@ -39,19 +39,8 @@ const (
 	readRetryMax = 100 * time.Millisecond
 )
 
-// Current returns each key's last issued number. It is linearizable and reserves no numbers.
-//
-// A key that is not in memory is read from the stores. That result is used only if this node still
-// owns the key, still has its lease, and has not loaded the key in the meantime.
-func (s *Issuer) Current(ctx context.Context, reads []Read, timeout time.Duration) {
-	if cold := s.ReadReady(reads); len(cold) > 0 {
-		waiting := slices.Clone(reads) // copy, so that the caller's slice does not escape to the heap
-		s.ReadCold(ctx, waiting, cold, timeout)
-		copy(reads, waiting)
-	}
-}
-
-// ReadReady answers the reads of keys that are in memory, and returns the indexes of the others.
+// ReadReady answers the reads of keys that are in memory, and returns the indexes of the others, which need
+// ReadCold. A read is linearizable, and reserves no numbers.
 func (s *Issuer) ReadReady(reads []Read) (cold []int) {
 	defer s.cfg.Arena.Guard().Enter().Exit()
 	alive, ranges, spaces := s.cfg.Store.Alive(), s.cfg.Table.Ranges(), s.cfg.Table.Spaces()
@@ -101,12 +90,13 @@ func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answere
 	return false, true
 }
 
-// ReadCold answers the reads at the given indexes, waiting for the stores if necessary.
+// ReadCold answers the reads at the given indexes, waiting for the stores if necessary. Their result is used only
+// if this node still owns the key, still has its lease, and has not loaded the key in the meantime.
 func (s *Issuer) ReadCold(ctx context.Context, reads []Read, cold []int, timeout time.Duration) {
 	s.readCold(ctx, reads, cold, timeout, s.cfg.Store.Lookup)
 }
 
-type readFunc = func(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, unanswered []int, err error)
+type readFunc = func(context.Context, storelink.ReadKind, []terms.Key) ([]storelink.ReadResult, error)
 
 func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, timeout time.Duration, read readFunc) {
 	if len(cold) == 0 {
@@ -243,16 +233,16 @@ func (j *readJob) readStore(asked []item, exact bool) (unanswered map[int]bool, 
 		for i, it := range part {
 			keys[i] = it.key
 		}
-		last, presence, elsewhere, err := j.read(j.ctx, keys, exact)
+		results, err := j.read(j.ctx, storelink.ReadKind{AnyNode: exact}, keys)
 		if err != nil {
 			return nil, err
 		}
 		for i, it := range part {
 			r := &j.reads[it.at]
-			r.Value, r.Presence = last[i], terms.PresenceAt(presence, i)
-		}
-		for _, i := range elsewhere {
-			unanswered = with(unanswered, part[i].at)
+			r.Value, r.Presence = results[i].Value, results[i].Presence
+			if results[i].Elsewhere {
+				unanswered = with(unanswered, it.at)
+			}
 		}
 	}
 	return unanswered, nil

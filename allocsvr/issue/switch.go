@@ -46,22 +46,20 @@ type switchProgress struct {
 	notInStores bool
 }
 
-// ViaStores reports whether an allocation must be sent to the stores, which is always true in an
+// viaStores reports whether an allocation must be sent to the stores, which is always true in an
 // exact space. Shortly after a space becomes ordinary, it is still true for requests with an ID,
 // because they may be retries of allocations that the stores committed.
-func (s *Issuer) ViaStores(a *Ask) bool { return viaStores(s.cfg.Table.Spaces(), a) }
-
 func viaStores(spaces *sections.Spaces, a *Ask) bool {
 	sp := spaces.EverExact(a.Key)
 	return sp != nil && (sp.Exact || (a.ID != nil && spaces.Overlaps(a.Key)))
 }
 
-// needsStores is ViaStores for an item, which asks the stores only once in an ordinary space.
+// needsStores is viaStores for an item, which asks the stores only once in an ordinary space.
 func (s *Issuer) needsStores(a *Ask, it *item) bool {
 	if it.switching.notInStores {
 		return s.cfg.Table.Spaces().Exact(a.Key)
 	}
-	return s.ViaStores(a)
+	return viaStores(s.cfg.Table.Spaces(), a)
 }
 
 // switchedMeanwhile reports whether the space has become exact since an Ask was found to be ordinary.

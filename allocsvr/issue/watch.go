@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/keywatch"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
+	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -79,7 +80,7 @@ func (w *watches) moved(ranges []sets.Range) {
 	}
 }
 
-// watchSource implements keywatch.Source with the rules of Current.
+// watchSource implements keywatch.Source with the rules of ReadReady and ReadCold.
 type watchSource struct{ *Issuer }
 
 func readsOf(watched []keywatch.Read) []Read {
@@ -117,10 +118,10 @@ func (s watchSource) Fetch(ctx context.Context, watched []keywatch.Read) {
 	reads := readsOf(watched)
 	storesFailed := false
 	// The timeout of 0 makes one attempt. The read itself has no deadline besides that of the connection.
-	s.readCold(ctx, reads, s.ReadReady(reads), 0, func(_ context.Context, keys []terms.Key, exact bool) ([]terms.Seq, []uint32, []int, error) {
-		last, presence, unanswered, err := s.lookupInTurn(ctx, keys, exact)
+	s.readCold(ctx, reads, s.ReadReady(reads), 0, func(_ context.Context, kind storelink.ReadKind, keys []terms.Key) ([]storelink.ReadResult, error) {
+		results, err := s.lookupInTurn(ctx, kind, keys)
 		storesFailed = storesFailed || err != nil
-		return last, presence, unanswered, err
+		return results, err
 	})
 	for i := range reads {
 		w := &watched[i]
@@ -145,12 +146,12 @@ func setOutcome(w *keywatch.Read, r *Read) {
 }
 
 // lookupInTurn reads from the stores while it holds WatchReads.
-func (s *Issuer) lookupInTurn(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error) {
+func (s *Issuer) lookupInTurn(ctx context.Context, kind storelink.ReadKind, keys []terms.Key) ([]storelink.ReadResult, error) {
 	select {
 	case s.WatchReads <- struct{}{}:
 		defer func() { <-s.WatchReads }()
-		return s.cfg.Store.Lookup(ctx, keys, exact)
+		return s.cfg.Store.Lookup(ctx, kind, keys)
 	case <-ctx.Done():
-		return nil, nil, nil, ctx.Err()
+		return nil, ctx.Err()
 	}
 }

@@ -117,11 +117,6 @@ func (c *client) later(run func(r *dispatch.Request) error) commandStatus {
 	if err := c.t.req.Admit(); err != nil {
 		return c.failRequest(err)
 	}
-	return c.admitted(run)
-}
-
-// admitted is the later method for a request that has been validated already.
-func (c *client) admitted(run func(r *dispatch.Request) error) commandStatus {
 	c.t.waits = func(c *client) {
 		err := run(c.t.req)
 		if c.t.req.Record(err); err != nil {

@@ -127,7 +127,7 @@ func (set setting) pairs(c *client, in scope, a [][]byte) commandStatus {
 	if err := c.t.req.Admit(); err != nil {
 		return c.failRequest(set.failure(err))
 	}
-	return c.admitted(func(r *dispatch.Request) error {
+	return c.later(func(r *dispatch.Request) error {
 		applied, err := set.run(r, seedOnly)
 		if err == nil {
 			set.answer(c, r.Items, applied)

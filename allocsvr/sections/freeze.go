@@ -167,7 +167,7 @@ func (it *rangeReleaseItem) Done(res state.OpResult, err error) {
 	case res.Refusal != state.OK && res.Refusal != state.RefusedOldPart:
 		it.k.log.Error("range release refused", zap.Uint64("move", uint64(it.f.move)), zap.Uint32("part", uint32(it.f.part)), zap.Stringer("refusal", res.Refusal))
 	}
-	it.k.event(event{then: func(context.Context) { then() }})
+	it.k.event(func(context.Context) { then() })
 }
 
 // freezes tracks the key ranges that are migrating to another Set. It performs no I/O, and only the

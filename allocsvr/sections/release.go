@@ -143,7 +143,7 @@ func (k *manager) reopen(rel *release) {
 	k.t.sections[rel.sec].start(rel.epoch)
 }
 
-func (k *manager) released(ctx context.Context, rel *release) {
+func (k *manager) released(rel *release) {
 	if k.releases[rel.sec] != rel {
 		return
 	}
@@ -235,7 +235,7 @@ func (it *releaseItem) Done(res state.OpResult, err error) {
 		rel.t.log.Error("release refused", zap.Uint32("section", uint32(rel.sec)), zap.Stringer("refusal", res.Refusal))
 		rel.inconsistent.Store(true)
 	}
-	rel.t.manager.event(event{sec: rel.sec, epoch: rel.epoch, rel: rel})
+	rel.t.manager.event(func(context.Context) { rel.t.manager.released(rel) })
 }
 
 // nextOwners returns the intended new owner, if any, of each section that the leader is taking from

@@ -24,8 +24,6 @@ const (
 // warmer prefetches the keys of newly assigned sections. It runs one goroutine.
 type warmer struct {
 	t    *Table
-	stop context.CancelFunc
-	done chan struct{}
 	wake chan struct{}
 
 	mu       sync.Mutex
@@ -38,18 +36,6 @@ type arrival struct {
 	sec   *Section
 	epoch terms.Epoch
 	keys  []terms.Key
-}
-
-func newWarmer(t *Table) *warmer {
-	ctx, stop := context.WithCancel(context.Background())
-	w := &warmer{t: t, stop: stop, done: make(chan struct{}), wake: make(chan struct{}, 1)}
-	go w.run(ctx)
-	return w
-}
-
-func (w *warmer) close() {
-	w.stop()
-	<-w.done
 }
 
 func (w *warmer) arrived(a arrival) {
@@ -77,7 +63,6 @@ func (w *warmer) enqueueKeys(keys []terms.Key) {
 }
 
 func (w *warmer) run(ctx context.Context) {
-	defer close(w.done)
 	for ctx.Err() == nil {
 		w.mu.Lock()
 		waiting := w.waiting

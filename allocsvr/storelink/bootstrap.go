@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -63,18 +64,12 @@ func (s *Session) watchBootstrapIDs(ctx context.Context) {
 		if all {
 			wait = bootstrapPollEvery
 		}
-		t := time.NewTimer(wait)
 		select {
-		case <-t.C:
+		case <-time.After(wait):
 		case <-s.recheckBootstrap:
-			t.Reset(backOffMin)
-			select {
-			case <-t.C:
-			case <-ctx.Done():
-			}
+			notify.Pause(ctx, backOffMin)
 		case <-ctx.Done():
 		}
-		t.Stop()
 	}
 }
 

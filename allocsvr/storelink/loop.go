@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -285,11 +286,8 @@ func (s *Session) serve(st *stream) {
 		return
 	}
 	s.post(st.ctx, event{gen: st.gen, opened: conn})
-	sent := make(chan struct{})
-	go func() {
-		defer close(sent)
-		s.sendLoop(st, rpc)
-	}()
+	var sending sync.WaitGroup
+	sending.Go(func() { s.sendLoop(st, rpc) })
 	// Unblock Recv when the stream is abandoned, even if the transport ignores the context.
 	stop := context.AfterFunc(st.ctx, func() { _ = conn.Close() })
 	for {
@@ -308,7 +306,7 @@ func (s *Session) serve(st *stream) {
 	}
 	st.cancel()
 	stop()
-	<-sent
+	sending.Wait()
 }
 
 func (s *Session) sendLoop(st *stream, rpc SessionStream) {

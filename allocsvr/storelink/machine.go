@@ -110,13 +110,8 @@ const (
 	backOffRepeats = 16
 )
 
-// A leader of the previous release raises a Set's cluster version only after it has bootstrapped the Set.
-// A version below state.MinVersion is therefore reported only once declinesMax handshakes in a row have
-// shown it. declinePause follows each of them.
-const (
-	declinesMax  = 5
-	declinePause = time.Second
-)
+// declinePause is the time that the leader of a Set below state.MinVersion gets to end the declined session.
+const declinePause = time.Second
 
 // machine is the session's state machine. It does no I/O and is not safe for concurrent use.
 type machine struct {
@@ -155,9 +150,8 @@ type machine struct {
 	noTurnUntil, noRedirectUntil time.Duration
 	// gotRefusal is true if a store has answered in this round of attempts.
 	gotRefusal bool
-	// tooOld says why the last handshake was declined, and declines counts those in a row.
-	tooOld   error
-	declines int
+	// tooOld says why the last handshake was declined.
+	tooOld error
 
 	bugs       lease.Bugs
 	ttl, every time.Duration
@@ -422,7 +416,7 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome, version uint32) [
 	}
 	m.id = Identity{ClusterID: w.ClusterId, BootstrapID: w.Founding, Session: terms.SessionID(w.Session), Incarnation: terms.Incarnation(w.Incarnation), Pass: string(w.Pass)}
 	m.phase = attached
-	m.tries, m.rests, m.timeouts, m.declines = 0, 0, 0, 0
+	m.tries, m.rests, m.timeouts = 0, 0, 0
 	m.gotRefusal = false
 	m.directive = 0
 	m.renewed = false
@@ -452,7 +446,6 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome, version uint32) [
 func (m *machine) decline(now time.Duration, w *seqpb.Welcome, tooOld error) []action {
 	m.phase, m.until = declining, now+declinePause
 	m.tooOld = tooOld
-	m.declines++
 	if w.Resumed {
 		// Each handshake postpones the failover of the session's sections, so do not wait for another.
 		return []action{m.refuseVersion()}
@@ -461,14 +454,11 @@ func (m *machine) decline(now time.Duration, w *seqpb.Welcome, tooOld error) []a
 	return []action{send{gen: m.gen, up: &seqpb.SessionUp{Leaving: &seqpb.Leaving{Reason: "the cluster version is too low"}}}}
 }
 
-// endDecline tries again. A refusal ends the process, so it comes only now that the leader has had time to
-// end the session.
-func (m *machine) endDecline(now time.Duration) (out []action) {
-	if m.declines >= declinesMax {
-		out = append(out, m.refuseVersion())
-	}
+// endDecline reports the refusal, and tries again. A refusal ends the process, so it comes only now that the
+// leader has had time to end the session.
+func (m *machine) endDecline(now time.Duration) []action {
 	m.hint, m.tries = m.addr, 0
-	return append(out, m.leaveStream(now)...)
+	return append([]action{m.refuseVersion()}, m.leaveStream(now)...)
 }
 
 func (m *machine) refuseVersion() action {
@@ -519,23 +509,18 @@ func (m *machine) refusal(now time.Duration, r *seqpb.Refusal) []action {
 		if r.Leader != m.addr && (r.Leader != m.silent || now >= m.noRedirectUntil) {
 			m.hint = r.Leader
 		}
-	case seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED:
+	case seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, seqpb.RefusalCode_REFUSAL_OLD_ARENA:
 		var out []action
-		if m.id.Session != 0 {
+		switch oldArena := r.Code == seqpb.RefusalCode_REFUSAL_OLD_ARENA; {
+		case oldArena && m.id.Session == 0:
+			return m.leaveStream(now)
+		case oldArena:
+			out = append(m.lose(r.Message), outdated{reason: r.Message})
+		case m.id.Session != 0:
 			out = m.lose(r.Message)
 		}
 		if m.leaving != "" {
 			// The node was leaving anyway, so do not start a new session.
-			return append(out, m.end()...)
-		}
-		m.hint = m.addr // This store is the leader, so register with it.
-		return append(out, m.leaveStream(now)...)
-	case seqpb.RefusalCode_REFUSAL_OLD_ARENA:
-		if m.id.Session == 0 {
-			return m.leaveStream(now)
-		}
-		out := append(m.lose(r.Message), outdated{reason: r.Message})
-		if m.leaving != "" {
 			return append(out, m.end()...)
 		}
 		m.hint = m.addr // This store is the leader, so register with it.

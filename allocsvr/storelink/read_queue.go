@@ -25,9 +25,10 @@ const lateAfter = 10 * time.Millisecond
 
 // ReadKind holds the options of a read. Only reads of one kind share a request.
 type ReadKind struct {
-	// AnyNode means that this node need not own the keys. See seqpb.ReadRequest.
+	// AnyNode means that this node need not own the keys. A key is then elsewhere while an AllocSvr holds
+	// reserved numbers for it, because only that AllocSvr knows its current value.
 	AnyNode bool
-	// WithGaps also reads the keys' gaps.
+	// WithGaps also reads each key's gaps, from the same state as its value.
 	WithGaps bool
 }
 
@@ -132,11 +133,10 @@ func (q *ReadQueue) Read(ctx context.Context, kind ReadKind, keys []terms.Key) (
 	}
 	q.mu.Unlock()
 
-	late := time.NewTimer(lateAfter)
-	defer late.Stop()
+	late := time.After(lateAfter)
 	for {
 		select {
-		case <-late.C:
+		case <-late:
 			q.overtake(r)
 		case <-ctx.Done():
 			q.abandon(r, ctx.Err(), answeredBefore)
@@ -309,18 +309,4 @@ func resultsOf(rep *seqpb.ReadReply, keys int) ([]ReadResult, error) {
 		results[i] = ReadResult{Elsewhere: true}
 	}
 	return results, nil
-}
-
-// SplitReads returns results in the form of a seqpb.ReadReply: the values, a list for terms.PresenceAt, and the
-// indexes of the keys that are elsewhere.
-func SplitReads(results []ReadResult) (values []terms.Seq, presence []uint32, elsewhere []int) {
-	values = make([]terms.Seq, len(results))
-	for i, r := range results {
-		values[i] = r.Value
-		r.Presence.Record(&presence, i, len(results))
-		if r.Elsewhere {
-			elsewhere = append(elsewhere, i)
-		}
-	}
-	return values, presence, elsewhere
 }

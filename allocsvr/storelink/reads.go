@@ -5,31 +5,14 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/seqsvr/seqsvr/internal/changefeed"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Lookup returns the keys' values from the stores, whether each key exists (see terms.PresenceAt), and the
-// indexes of the keys that this Set cannot currently read. It fails immediately if there is no leader.
-//
-// With anyNode, this node need not own the keys. A key then counts as unreadable while an AllocSvr holds
-// reserved numbers for it, because only that AllocSvr knows its current value.
-func (s *Session) Lookup(ctx context.Context, keys []terms.Key, anyNode bool) (vals []terms.Seq, presence []uint32, away []int, err error) {
-	results, err := s.queueRead(ctx, ReadKind{AnyNode: anyNode}, keys)
-	if err != nil {
-		return nil, nil, nil, err
-	}
-	vals, presence, away = SplitReads(results)
-	return vals, presence, away, nil
-}
-
-// LookupWithGaps is like Lookup, but also returns each key's gaps, from the same state as its value.
-func (s *Session) LookupWithGaps(ctx context.Context, keys []terms.Key, anyNode bool) ([]ReadResult, error) {
-	return s.queueRead(ctx, ReadKind{AnyNode: anyNode, WithGaps: true}, keys)
-}
-
-func (s *Session) queueRead(ctx context.Context, kind ReadKind, keys []terms.Key) ([]ReadResult, error) {
+// Lookup returns what the stores know about each key. It fails immediately if there is no leader.
+func (s *Session) Lookup(ctx context.Context, kind ReadKind, keys []terms.Key) ([]ReadResult, error) {
 	if l, _ := s.linkNow(); l == nil {
 		return nil, ErrNoLeader
 	}
@@ -45,21 +28,30 @@ func (s *Session) ReachLeader(ctx context.Context) error {
 
 // sendRead implements SendRead.
 func (s *Session) sendRead(ctx context.Context, kind ReadKind, keys []terms.Key) (*seqpb.ReadReply, error) {
-	l, _ := s.linkNow()
-	if l == nil {
-		return nil, ErrNoLeader
+	return s.read(ctx, &seqpb.ReadRequest{AnyNode: kind.AnyNode, WithGaps: kind.WithGaps, Keys: status.KeyRefs(keys)})
+}
+
+// ReadGranted reads a page of the counters that this node may load after a takeover. The read is
+// linearizable.
+func (s *Session) ReadGranted(ctx context.Context, scan *seqpb.GrantedScan) (*seqpb.GrantedPage, error) {
+	rep, err := s.read(ctx, &seqpb.ReadRequest{Granted: scan})
+	return rep.GetGranted(), err
+}
+
+// ReadFeed returns the committed changes of exact spaces after a position, and waits a while if there
+// are none.
+func (s *Session) ReadFeed(ctx context.Context, after uint64) (*seqpb.FeedPage, error) {
+	rep, err := askLeader(ctx, s, func(ctx context.Context, l *link) (*seqpb.ReadReply, error) {
+		feed := &seqpb.FeedRequest{After: after, WaitMs: uint32(min(l.timeout/2, changefeed.WaitMax).Milliseconds())}
+		return l.conn.Read(ctx, &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.BootstrapID, Feed: feed})
+	})
+	if rep.GetCallersWaiting() { // A node that has only watchers learns of the others' callers here.
+		s.throttle.NoteCallers()
 	}
-	req := &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.BootstrapID, AnyNode: kind.AnyNode, WithGaps: kind.WithGaps, Keys: make([]*seqpb.KeyRef, len(keys))}
-	for i, k := range keys {
-		req.Keys[i] = status.KeyRef(k)
+	if err == nil && rep.Feed == nil {
+		err = errors.New("the leader's reply has no page of the change feed")
 	}
-	ctx, done := l.call(ctx)
-	defer done()
-	rep, err := l.conn.Read(ctx, req)
-	if err != nil {
-		return nil, fmt.Errorf("store %s: read: %w", l.addr, err)
-	}
-	return rep, s.checkRefusal(l, rep.Refusal)
+	return rep.GetFeed(), err
 }
 
 // ErrElsewhere means that the key belongs to another Set or is migrating to one.
@@ -67,25 +59,34 @@ var ErrElsewhere = errors.New("the key's range belongs to another set, or is mig
 
 // ReadGaps returns the recorded gaps and the bounds of the keys. It does not wait for a leader.
 func (s *Session) ReadGaps(ctx context.Context, keys ...terms.Key) (*seqpb.ReadGapsReply, error) {
-	l, _ := s.linkNow()
-	if l == nil {
-		return nil, ErrNoLeader
-	}
-	ctx, done := l.call(ctx)
-	defer done()
-	req := &seqpb.ReadGapsRequest{Keys: make([]*seqpb.KeyRef, len(keys))}
-	for i, k := range keys {
-		req.Keys[i] = status.KeyRef(k)
-	}
-	rep, err := l.conn.ReadGaps(ctx, req)
-	if err != nil {
-		return nil, fmt.Errorf("store %s: read gaps: %w", l.addr, err)
-	}
-	if err := s.checkRefusal(l, rep.Refusal); err != nil {
-		return nil, err
-	}
-	if rep.Elsewhere {
+	rep, err := askLeader(ctx, s, func(ctx context.Context, l *link) (*seqpb.ReadGapsReply, error) {
+		return l.conn.ReadGaps(ctx, &seqpb.ReadGapsRequest{Keys: status.KeyRefs(keys)})
+	})
+	if err == nil && rep.Elsewhere {
 		return nil, ErrElsewhere
 	}
-	return rep, nil
+	return rep, err
+}
+
+func (s *Session) read(ctx context.Context, req *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
+	return askLeader(ctx, s, func(ctx context.Context, l *link) (*seqpb.ReadReply, error) {
+		req.ClusterId, req.Founding = l.id.ClusterID, l.id.BootstrapID
+		return l.conn.Read(ctx, req)
+	})
+}
+
+// askLeader makes one call to the current leader, and turns a refusal into an error.
+func askLeader[R interface{ GetRefusal() *seqpb.Refusal }](ctx context.Context, s *Session, call func(context.Context, *link) (R, error)) (none R, _ error) {
+	l, _ := s.linkNow()
+	if l == nil {
+		return none, ErrNoLeader
+	}
+	ctx, cancel := context.WithTimeout(ctx, l.timeout)
+	defer cancel()
+	defer context.AfterFunc(l.ctx, cancel)()
+	rep, err := call(ctx, l)
+	if err != nil {
+		return none, fmt.Errorf("store %s: read: %w", l.addr, err)
+	}
+	return rep, s.checkRefusal(l, rep.GetRefusal())
 }

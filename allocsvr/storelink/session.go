@@ -229,12 +229,10 @@ func (s *Session) ClusterVersion() uint32 { return s.clusterVersion.Load() }
 
 // Leader returns the address of the current leader, or "" if the session is not connected to one.
 func (s *Session) Leader() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.link == nil {
-		return ""
+	if l, _ := s.linkNow(); l != nil {
+		return l.addr
 	}
-	return s.link.addr
+	return ""
 }
 
 // LeaderNode returns the current leader's node name, or "" if it is unknown.
@@ -277,12 +275,6 @@ func (s *Session) linkNow() (*link, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.link, s.changed
-}
-
-func (l *link) call(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(ctx, l.timeout)
-	stop := context.AfterFunc(l.ctx, cancel)
-	return ctx, func() { stop(); cancel() }
 }
 
 // checkRefusal converts a store's rejection to an error, and reconnects if the rejection requires

@@ -37,3 +37,12 @@ func Key(r *seqpb.KeyRef) (terms.Key, error) {
 func KeyRef(k terms.Key) *seqpb.KeyRef {
 	return &seqpb.KeyRef{Space: uint32(k.Space), Hi: k.Hi, Lo: k.Lo}
 }
+
+// KeyRefs converts keys to their protocol messages.
+func KeyRefs(keys []terms.Key) []*seqpb.KeyRef {
+	refs := make([]*seqpb.KeyRef, len(keys))
+	for i, k := range keys {
+		refs[i] = KeyRef(k)
+	}
+	return refs
+}

@@ -99,7 +99,7 @@ func Brief(body any) string {
 		case m.Hello != nil:
 			return fmt.Sprintf("hello %s resume=%d.%d", m.Hello.Node, m.Hello.ResumeSession, m.Hello.ResumeIncarnation)
 		case m.Heartbeat != nil:
-			return fmt.Sprintf("heartbeat %d directive=%d", m.Heartbeat.Number, m.Heartbeat.Directive)
+			return fmt.Sprintf("heartbeat %d", m.Heartbeat.Number)
 		case m.Leaving != nil:
 			return "leaving"
 		}

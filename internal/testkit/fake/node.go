@@ -228,7 +228,7 @@ func (n *Node) WatchRoutes(_ *seqpb.RoutesRequest, stream seqpb.Seq_WatchRoutesS
 		case next.ClusterID != t.ClusterID:
 			return status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "the nodes of a restored cluster are started anew")
 		}
-		d, news = next.Since(t.Versions())
+		d, news = next.Since(t)
 		t = next
 	}
 }
