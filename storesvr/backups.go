@@ -41,7 +41,7 @@ func (s backupSource) AwaitCurrent(ctx context.Context) error {
 	if s.Joining() {
 		return errors.New("it is a recovering non-voter")
 	}
-	if n.leader.Leading() != nil || n.cfg.DialAdmin == nil {
+	if n.leader.Leading() != nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)

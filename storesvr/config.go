@@ -97,8 +97,7 @@ type Config struct {
 	Logger                          *zap.Logger
 	// Guard authenticates requests. The node keeps its user list up to date. It may be nil.
 	Guard *access.Guard
-	// DialAdmin connects to another store's Admin service. If it is nil, status reports only this
-	// node's own view.
+	// DialAdmin connects to another store's Admin service. It is required.
 	DialAdmin func(addr string) (admin.Conn, error)
 	// DialAlloc connects to an AllocSvr. If it is nil, AllocSvrs cannot be restarted.
 	DialAlloc func(addr string) (admin.AllocConn, error)

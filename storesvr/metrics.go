@@ -165,11 +165,7 @@ func (n *Node) collectSpeeds(ch chan<- prometheus.Metric) {
 	speeds.Writes.Collect(ch)
 	ch <- prometheus.MustNewConstMetric(descLogPending, prometheus.GaugeValue, speeds.Disk.Pending.Seconds())
 	ch <- prometheus.MustNewConstMetric(descElections, prometheus.CounterValue, float64(speeds.Elections))
-	overlap := 0.0
-	if speeds.Overlapping {
-		overlap = 1
-	}
-	ch <- prometheus.MustNewConstMetric(descOverlap, prometheus.GaugeValue, overlap)
+	ch <- prometheus.MustNewConstMetric(descOverlap, prometheus.GaugeValue, oneIf(speeds.Overlapping))
 	for peer, roundTrip := range speeds.RoundTrips {
 		ch <- prometheus.MustNewConstMetric(descRoundTrip, prometheus.GaugeValue, roundTrip.Seconds(), peer)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestMigrationIsRejectedIfTargetHasOldVersionOrFullDisk(t *testing.T) {
+func TestMigrationIsRejectedIfTargetHasFullDisk(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 1, "s2": 3}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(60)
@@ -24,16 +24,14 @@ func TestMigrationIsRejectedIfTargetHasOldVersionOrFullDisk(t *testing.T) {
 			follower = nodeID(1)
 		}
 		const room = 60 * 256 // the free-space check before a migration assumes 256 bytes per key
-		older, full := func(r *seqpb.PartStateReply) { r.Version-- }, func(r *seqpb.PartStateReply) { r.FreeBytes = room - 1 }
+		full := func(r *seqpb.PartStateReply) { r.FreeBytes = room - 1 }
 		for name, tt := range map[string]struct {
 			store  string
 			answer func(*seqpb.PartStateReply)
 			want   string
 		}{
-			"a leader of an older version":   {leader, older, `store ` + leader + ` of set "s2" uses migration protocol 1, this one needs 2: upgrade it first`},
-			"a follower of an older version": {follower, older, `store ` + follower + ` of set "s2" uses migration protocol 1, this one needs 2: upgrade it first`},
-			"a full disk at the leader":      {leader, full, `the disk of store ` + leader + ` of set "s2" has 0 MB free, and at least 60 keys need`},
-			"a full disk at a follower":      {follower, full, `the disk of store ` + follower + ` of set "s2" has 0 MB free, and at least 60 keys need`},
+			"a full disk at the leader": {leader, full, `the disk of store ` + leader + ` of set "s2" has 0 MB free, and at least 60 keys need`},
+			"a full disk at a follower": {follower, full, `the disk of store ` + follower + ` of set "s2" has 0 MB free, and at least 60 keys need`},
 		} {
 			w.onPartState(func(r *seqpb.PartStateReply) error {
 				r.FreeBytes = room
@@ -106,23 +104,6 @@ func TestMigrationRejectsTargetWithoutAllocSvr(t *testing.T) {
 		w.owner("s2")
 		if rep := w.tryMove(true); rep.GetMove().GetKeysTotal() != 5 {
 			t.Errorf("with an AllocSvr: %v", rep)
-		}
-	})
-}
-
-func TestMigrationIsRejectedIfTargetFollowersUseOlderProtocol(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
-		w.await(w.move("s1", "s2", uids(0, 599)), time.Minute, "done")
-		leader := w.of["s1"].leader()
-		w.onPartState(func(r *seqpb.PartStateReply) error {
-			if r.Store != leader.cfg.ID {
-				r.Version--
-			}
-			return nil
-		})
-		q := &seqpb.SetMoveRequest{From: "s2", To: "s1", DryRun: true}
-		if rep, err := leader.admin.SetMove(t.Context(), q); err != nil || !strings.Contains(rep.GetRefusal().GetMessage(), "of set \"s1\" uses migration protocol 1") {
-			t.Errorf("%v %v", rep, err)
 		}
 	})
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/moves"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -48,8 +49,7 @@ type Node struct {
 	cancel context.CancelFunc
 	census *census
 
-	stopOnce sync.Once
-	stopped  chan struct{}
+	stopping sync.Once
 	stopErr  error
 	wg       sync.WaitGroup
 	failed   chan error
@@ -66,10 +66,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	policy := backup.Retention{Prefix: backup.FilePrefix(cfg.Set, cfg.ID), Every: cfg.BackupEvery, Keep: cfg.BackupKeep}
 	uploads, badURL := offsite.New(cfg.BackupDir, cfg.BackupURL, policy, cfg.Logger)
 	if err := cmp.Or(cfg.validate(), badURL); err != nil {
-		if c, ok := tr.(raft.WithClose); ok {
-			err = errors.Join(err, c.Close())
-		}
-		return nil, errors.Join(err, st.Close())
+		return nil, errors.Join(err, guard.CloseTransport(tr), st.Close())
 	}
 	cfg.Logger = cfg.Logger.With(zap.String("set", cfg.Set), zap.String("store", cfg.ID))
 	changed := notify.NewSignal()
@@ -82,7 +79,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, st: st, log: cfg.Logger, group: group, changed: changed, uploads: uploads,
-		stopped: make(chan struct{}), failed: make(chan error, 1),
+		failed: make(chan error, 1),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	own := cfg.node(changed)
@@ -103,7 +100,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	n.admin = admin.New(n.ctx, admin.Config{
 		Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout,
 		Guard: cfg.Guard, Backups: n.backups, Missing: st.Missing, Certs: cfg.Certs,
-		Spaces: cfg.Spaces, UploadFailure: uploads.Failure, NewestUpload: uploads.Newest, StoredKeys: n.census.Keys,
+		Spaces: cfg.Spaces, Uploads: uploads, StoredKeys: n.census.Keys,
 		SpaceKeys: n.census.Spaces, CheckNoBackups: n.cfg.CheckNoBackups,
 	}, group, n.leader, n.moves)
 	n.wg.Go(n.runBackups)
@@ -121,9 +118,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 		n.learnUsers()
 		n.wg.Go(n.followUsers)
 	}
-	if cfg.DialAdmin != nil {
-		n.wg.Go(n.admin.Announce)
-	}
+	n.wg.Go(n.admin.Announce)
 	n.log.Info("store started", zap.Uint64("applied", n.group.Status().Applied), zap.String("raft", n.cfg.RaftAddr))
 	return n, nil
 }
@@ -172,22 +167,15 @@ func (n *Node) Admin() *admin.Service { return n.admin }
 // Stop transfers leadership, shuts the components down in order, flushes the state and closes the
 // storage. The error lists the steps that did not finish in time. In any case the storage is closed
 // and no data is lost.
-func (n *Node) Stop(ctx context.Context) error {
-	n.stopOnce.Do(func() {
-		n.stopErr = n.stop(ctx, true)
-		close(n.stopped)
-	})
-	<-n.stopped
-	return n.stopErr
-}
+func (n *Node) Stop(ctx context.Context) error { return n.stopOnce(ctx, true) }
 
 // Kill stops the node as a crash would, without transferring leadership or flushing.
-func (n *Node) Kill() {
-	n.stopOnce.Do(func() {
-		n.stopErr = n.stop(context.Background(), false)
-		close(n.stopped)
-	})
-	<-n.stopped
+func (n *Node) Kill() { _ = n.stopOnce(context.Background(), false) }
+
+// stopOnce makes every later call wait for the first, and return its result.
+func (n *Node) stopOnce(ctx context.Context, orderly bool) error {
+	n.stopping.Do(func() { n.stopErr = n.stop(ctx, orderly) })
+	return n.stopErr
 }
 
 // stop shuts the node down. A leader first transfers leadership, so that clients need not wait for

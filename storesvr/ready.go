@@ -70,15 +70,12 @@ func (n *Node) WaitReady(ctx context.Context) error {
 			return nil
 		}
 		// Poll as well, because no notification arrives when another node becomes the leader.
-		t := time.NewTimer(n.cfg.RaftTimeout / 10)
 		select {
 		case <-changed:
-		case <-t.C:
+		case <-time.After(n.cfg.RaftTimeout / 10):
 		case <-ctx.Done():
-			t.Stop()
 			return errors.Join(err, ctx.Err())
 		}
-		t.Stop()
 	}
 }
 

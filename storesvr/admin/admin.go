@@ -15,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/backup/offsite"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
 	"github.com/seqsvr/seqsvr/storesvr/moves"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -28,13 +29,13 @@ const (
 	callRoundTrips = 5
 )
 
-// errNobodyToAsk means that no store address is known, or that this node cannot dial other stores.
+// errNobodyToAsk means that no store address is known.
 var errNobodyToAsk = errors.New("no store is available")
 
 // Config configures a Service.
 type Config struct {
 	leader.Node
-	// Dial connects to another store. If it is nil, status reports only this node's own view.
+	// Dial connects to another store.
 	Dial func(addr string) (Conn, error)
 	// DialAlloc connects to an AllocSvr in order to restart it. If it is nil, restarts are
 	// unavailable.
@@ -45,10 +46,8 @@ type Config struct {
 	Backups *backup.Keeper
 	// CheckNoBackups returns an error unless this node's backups allow the cluster to be declared new.
 	CheckNoBackups func(context.Context) error
-	// UploadFailure says why the backups do not reach their bucket.
-	UploadFailure func() string
-	// NewestUpload returns the bucket's folder, and the time of this node's newest backup in it.
-	NewestUpload func() (url string, made time.Time)
+	// Uploads copies them to a bucket. It is nil without one.
+	Uploads *offsite.Uploader
 	// StoredKeys returns the leader's count of the Set's keys, if it has one.
 	StoredKeys func() (keys uint64, counted bool)
 	// SpaceKeys returns that count for each space, and its age, which is 0 if it is current.
@@ -83,7 +82,7 @@ func (c *Config) status(ctx context.Context, addr string, local bool) (*seqpb.St
 }
 
 func (c *Config) ask(ctx context.Context, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
-	if c.Dial == nil || addr == "" {
+	if addr == "" {
 		return nil, errNobodyToAsk
 	}
 	conn, err := c.Dial(addr)
@@ -94,17 +93,6 @@ func (c *Config) ask(ctx context.Context, addr string, q *seqpb.StatusRequest) (
 	return conn.Status(ctx, q)
 }
 
-// Service implements the Admin, SetAdmin and Control services. Each embedded type implements one group of
-// operations.
-type Service struct {
-	members
-	allocs
-	thisSet
-	directory
-	overview
-	control
-}
-
 var (
 	_ seqpb.Admin    = (*Service)(nil)
 	_ seqpb.Control  = (*Service)(nil)
@@ -113,11 +101,11 @@ var (
 
 // New makes a Service, which serves until ctx ends.
 func New(ctx context.Context, cfg Config, g *raftnode.Group, l *leader.Leader, m *moves.Service) *Service {
-	n := &node{cfg: cfg, ctx: ctx, log: cfg.Logger, group: g, leader: l, moves: m}
-	return &Service{members: members{n}, allocs: allocs{node: n}, thisSet: thisSet{n}, directory: directory{n}, overview: overview{n}, control: control{n}}
+	return &Service{cfg: cfg, ctx: ctx, log: cfg.Logger, group: g, leader: l, moves: m}
 }
 
-type node struct {
+// Service implements the Admin, SetAdmin and Control services.
+type Service struct {
 	cfg       Config
 	ctx       context.Context
 	log       *zap.Logger
@@ -130,17 +118,19 @@ type node struct {
 	users sync.Mutex
 	// recording serializes the events of AllocSvrs, so that a job is recorded once.
 	recording sync.Mutex
+	// restarting holds the names of the AllocSvrs that are being restarted.
+	restarting sync.Map
 }
 
 // peerTimeout limits a call to another store.
-func (n *node) peerTimeout() time.Duration {
-	return nearPeerTimeout + callRoundTrips*n.group.Speeds().RoundTrip
+func (svc *Service) peerTimeout() time.Duration {
+	return nearPeerTimeout + callRoundTrips*svc.group.Speeds().RoundTrip
 }
 
 // leading returns a context that ends with the current leadership, or an error if this node is not
 // the leader.
-func (n *node) leading() (context.Context, error) {
-	if ctx := n.leader.Leading(); ctx != nil {
+func (svc *Service) leading() (context.Context, error) {
+	if ctx := svc.leader.Leading(); ctx != nil {
 		return ctx, nil
 	}
 	return nil, raftnode.ErrNotLeader
@@ -148,36 +138,36 @@ func (n *node) leading() (context.Context, error) {
 
 // requireDirectoryLeader returns nil on the leader of the directory Set. On any other store it
 // returns an error that redirects the caller.
-func (n *node) requireDirectoryLeader() error {
-	if n.moves.HasDirectory() {
-		_, err := n.leading()
+func (svc *Service) requireDirectoryLeader() error {
+	if svc.moves.HasDirectory() {
+		_, err := svc.leading()
 		return err
 	}
-	home := n.moves.Home()
-	r := status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_LEADER, "set %q does not have the directory, set %q has", n.cfg.Set, home)
-	if addrs := n.moves.Addresses(home); len(addrs) > 0 {
+	home := svc.moves.Home()
+	r := status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_LEADER, "set %q does not have the directory, set %q has", svc.cfg.Set, home)
+	if addrs := svc.moves.Addresses(home); len(addrs) > 0 {
 		// Rotate through the addresses, because any of the stores may be down.
-		r.Leader = addrs[int(n.redirects.Add(1))%len(addrs)]
+		r.Leader = addrs[int(svc.redirects.Add(1))%len(addrs)]
 	}
 	return &status.Refused{Refusal: r}
 }
 
 // refused turns a handler's error into a Refusal in the reply, if the error guarantees that the
 // request had no effect. Handlers call it with defer.
-func (n *node) refused(r **seqpb.Refusal, err *error) {
-	if why := n.leader.RefusalOf(*err); why != nil {
+func (svc *Service) refused(r **seqpb.Refusal, err *error) {
+	if why := svc.leader.RefusalOf(*err); why != nil {
 		*r, *err = why, nil
 	}
 }
 
 // audit records an operator's request and its outcome in the event log. The only read-only requests
 // that are audited are backups and exports, because they expose all data.
-func (n *node) audit(ctx context.Context, kind, about string, r **seqpb.Refusal, err *error) {
-	n.refused(r, err)
-	n.note(ctx, kind, about, "", *r, *err)
+func (svc *Service) audit(ctx context.Context, kind, about string, r **seqpb.Refusal, err *error) {
+	svc.refused(r, err)
+	svc.note(ctx, kind, about, "", *r, *err)
 }
 
-func (n *node) note(ctx context.Context, kind, about, detail string, r *seqpb.Refusal, err error) {
+func (svc *Service) note(ctx context.Context, kind, about, detail string, r *seqpb.Refusal, err error) {
 	switch r.GetCode() {
 	case seqpb.RefusalCode_REFUSAL_NOT_LEADER, seqpb.RefusalCode_REFUSAL_NOT_READY, seqpb.RefusalCode_REFUSAL_BUSY:
 		return // the request was not executed, and the client will retry it
@@ -190,5 +180,5 @@ func (n *node) note(ctx context.Context, kind, about, detail string, r *seqpb.Re
 	case r != nil:
 		e.Detail = r.Message
 	}
-	n.cfg.Events.Note(e)
+	svc.cfg.Events.Note(e)
 }

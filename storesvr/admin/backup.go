@@ -21,28 +21,28 @@ const backupChunk = 256 << 10
 //
 // A transient stream is one that the caller reads without keeping it, as seqctl export does. It is audited as an
 // export, so that the audit log lists only backups that can be restored.
-func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err error) {
+func (svc *Service) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err error) {
 	ctx := s.Context()
 	kind := "backup"
 	if q.GetTransient() {
 		kind = "export"
 	}
-	refusal := t.leader.Linearizable(ctx)
-	defer func() { t.note(ctx, kind, t.cfg.Set, "", refusal, err) }()
+	refusal := svc.leader.Linearizable(ctx)
+	defer func() { svc.note(ctx, kind, svc.cfg.Set, "", refusal, err) }()
 	if refusal != nil {
 		return s.Send(&seqpb.BackupChunk{Refusal: refusal})
 	}
-	if err := status.CheckVersion("this seqctl", q.GetMaxVersion(), t.group.ClusterVersion()); err != nil {
+	if err := status.CheckVersion("this seqctl", q.GetMaxVersion(), svc.group.ClusterVersion()); err != nil {
 		refusal = status.Invalid("%v", err)
 		return s.Send(&seqpb.BackupChunk{Refusal: refusal})
 	}
-	if _, open := t.group.Coverage(false); !open && !q.GetTransient() {
+	if _, open := svc.group.Coverage(false); !open && !q.GetTransient() {
 		refusal = status.Invalid("the Set is closed, so its counters may be missing or stale: " +
 			"recover or reopen it first")
 		return s.Send(&seqpb.BackupChunk{Refusal: refusal})
 	}
 	w := bufio.NewWriterSize(chunkWriter{s}, backupChunk)
-	h, err := backup.Write(ctx, w, t.cfg.Set, t.group)
+	h, err := backup.Write(ctx, w, svc.cfg.Set, svc.group)
 	if err != nil {
 		return err
 	}
@@ -50,9 +50,9 @@ func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err
 		return err
 	}
 	if !q.GetTransient() {
-		note := state.NoteRecovery{Growth: t.group.Growth(), Backup: h.Covers, NowMS: time.Now().UnixMilli()}
-		if _, err := t.leader.Decree(ctx, note); err != nil {
-			t.log.Warn("the backup is complete but was not recorded, so status will not track it", zap.Error(err))
+		note := state.NoteRecovery{Growth: svc.group.Growth(), Backup: h.Covers, NowMS: time.Now().UnixMilli()}
+		if _, err := svc.leader.Decree(ctx, note); err != nil {
+			svc.log.Warn("the backup is complete but was not recorded, so status will not track it", zap.Error(err))
 		}
 	}
 	return s.Send(&seqpb.BackupChunk{Done: true})
@@ -61,13 +61,13 @@ func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err
 // BackupCoverage reports whether the newest known backup is recent enough for a safe restore and,
 // if not, why. It returns false and "" if the Set is out of service, or has never been backed up or
 // restored.
-func (o overview) BackupCoverage() (covers bool, outdated string) {
-	now, open := o.group.Coverage(false)
+func (svc *Service) BackupCoverage() (covers bool, outdated string) {
+	now, open := svc.group.Coverage(false)
 	var downloaded state.Coverage
-	if !open || o.group.Read(func(st *state.State) { downloaded = st.Recovery.Backup }) != nil {
+	if !open || svc.group.Read(func(st *state.State) { downloaded = st.Recovery.Backup }) != nil {
 		return false, ""
 	}
-	scheduled := o.cfg.Backups.Covers()
+	scheduled := svc.cfg.Backups.Covers()
 	newest := downloaded
 	if scheduled.MadeMS > downloaded.MadeMS {
 		newest = scheduled
@@ -80,8 +80,8 @@ func (o overview) BackupCoverage() (covers bool, outdated string) {
 }
 
 // LeaderApplied asks the leader for the index of the last command that it has applied.
-func (o overview) LeaderApplied(ctx context.Context) (uint64, error) {
-	return o.cfg.appliedBy(ctx, o.leader.Address(), o.group.Status().Leader)
+func (svc *Service) LeaderApplied(ctx context.Context) (uint64, error) {
+	return svc.cfg.appliedBy(ctx, svc.leader.Address(), svc.group.Status().Leader)
 }
 
 type chunkWriter struct{ s seqpb.Admin_BackupServer }

@@ -11,34 +11,26 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// control implements the Control service.
-type control struct{ *node }
-
-// MoveLeader makes a store the leader.
-func (c control) MoveLeader(ctx context.Context, q *seqpb.MoveLeaderRequest) (*seqpb.MoveLeaderReply, error) {
-	return members(c).moveLeader(ctx, q.Store)
-}
-
 // Top refuses, because a store does not see the clients' requests.
-func (control) Top(context.Context, *seqpb.TopRequest) (*seqpb.TopReply, error) {
+func (*Service) Top(context.Context, *seqpb.TopRequest) (*seqpb.TopReply, error) {
 	return &seqpb.TopReply{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_INVALID, "a store takes no samples: ask an AllocSvr")}, nil
 }
 
 // RecordEvent appends an AllocSvr's event to the audit log.
-func (c control) RecordEvent(ctx context.Context, q *seqpb.RecordEventRequest) (rep *seqpb.RecordEventReply, err error) {
+func (svc *Service) RecordEvent(ctx context.Context, q *seqpb.RecordEventRequest) (rep *seqpb.RecordEventReply, err error) {
 	rep = &seqpb.RecordEventReply{}
-	defer c.refused(&rep.Refusal, &err)
-	if err := c.requireDirectoryLeader(); err != nil {
+	defer svc.refused(&rep.Refusal, &err)
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	if q.Event == nil {
 		return rep, status.Invalidf("the request has no event")
 	}
-	return rep, directory(c).record(ctx, q.Event)
+	return rep, svc.record(ctx, q.Event)
 }
 
 // SpaceSet changes one setting of a space, or drops the space.
-func (c control) SpaceSet(ctx context.Context, q *seqpb.SpaceSetRequest) (rep *seqpb.SpaceSetReply, err error) {
+func (svc *Service) SpaceSet(ctx context.Context, q *seqpb.SpaceSetRequest) (rep *seqpb.SpaceSetReply, err error) {
 	rep = &seqpb.SpaceSetReply{}
 	name := q.Space.GetName()
 	var command state.Command
@@ -54,15 +46,15 @@ func (c control) SpaceSet(ctx context.Context, q *seqpb.SpaceSetRequest) (rep *s
 		workers := terms.Workers{From: q.Space.GetWorkersFrom(), To: q.Space.GetWorkersTo()}
 		command, about = state.SetWorkers{Space: name, Workers: workers}, fmt.Sprintf("%s snowflake_workers=%s", name, workers)
 	case status.SettingDropped:
-		return directory(c).dropSpace(ctx, name, q.CheckOnly)
+		return svc.dropSpace(ctx, name, q.CheckOnly)
 	default:
 		rep.Refusal = status.UnknownSetting(q.Setting)
 		return rep, nil
 	}
-	defer c.audit(ctx, "set space", about, &rep.Refusal, &err)
-	if err := c.requireDirectoryLeader(); err != nil {
+	defer svc.audit(ctx, "set space", about, &rep.Refusal, &err)
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
-	rep.Space, err = directory(c).commitSpace(ctx, name, command)
+	rep.Space, err = svc.commitSpace(ctx, name, command)
 	return rep, err
 }

@@ -5,5 +5,5 @@
 // reports the outcome. Every store serves status requests. For other requests, a follower redirects
 // the caller to the leader. Cluster-wide requests are redirected to the directory Set.
 //
-// Start reading at admin.go, where Service embeds one type for each group of operations.
+// Start reading at admin.go. Each other file has one group of operations.
 package admin

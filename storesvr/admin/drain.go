@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
@@ -14,37 +13,31 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-type allocs struct {
-	*node
-	// names of the AllocSvrs that are being restarted
-	restarting sync.Map
-}
-
 // Drain moves every section off an AllocSvr and streams the progress.
-func (a *allocs) Drain(q *seqpb.DrainRequest, s seqpb.Admin_DrainServer) error {
+func (svc *Service) Drain(q *seqpb.DrainRequest, s seqpb.Admin_DrainServer) error {
 	ctx := s.Context()
-	last, err := a.drain(ctx, q.Node, s.Send)
-	if r := a.leader.RefusalOf(err); r != nil {
+	last, err := svc.drain(ctx, q.Node, s.Send)
+	if r := svc.leader.RefusalOf(err); r != nil {
 		last = &seqpb.DrainProgress{Node: q.Node, Refusal: r}
 		err = s.Send(last)
 	}
-	a.note(ctx, "drain", q.Node, fmt.Sprintf("%d sections moved, %d lost", last.GetMoved(), last.GetLost()), last.GetRefusal(), err)
+	svc.note(ctx, "drain", q.Node, fmt.Sprintf("%d sections moved, %d lost", last.GetMoved(), last.GetLost()), last.GetRefusal(), err)
 	return err
 }
 
 // drain reports progress through the callback until the AllocSvr has no sections left. It returns
 // the last progress message.
-func (a *allocs) drain(ctx context.Context, node string, tell func(*seqpb.DrainProgress) error) (last *seqpb.DrainProgress, err error) {
-	leading, err := a.leading()
+func (svc *Service) drain(ctx context.Context, node string, tell func(*seqpb.DrainProgress) error) (last *seqpb.DrainProgress, err error) {
+	leading, err := svc.leading()
 	if err != nil {
 		return nil, err
 	}
-	w := a.watchNode(node)
+	w := svc.watchNode(node)
 	if err := w.begin(ctx); err != nil {
 		return nil, err
 	}
 	for {
-		changed := a.cfg.Changed.Wait()
+		changed := svc.cfg.Changed.Wait()
 		p, err := w.progress()
 		if err != nil {
 			return last, err
@@ -69,7 +62,7 @@ func (a *allocs) drain(ctx context.Context, node string, tell func(*seqpb.DrainP
 }
 
 type drainWatch struct {
-	*allocs
+	*Service
 	node  string
 	began time.Time
 	// had lists the sections that the AllocSvr owned when the drain began, with their ownership
@@ -81,8 +74,8 @@ type drainWatch struct {
 	repeated bool
 }
 
-func (a *allocs) watchNode(node string) *drainWatch {
-	return &drainWatch{allocs: a, node: node, began: time.Now(), had: map[terms.Section]terms.Epoch{}, lost: map[terms.Section]bool{}}
+func (svc *Service) watchNode(node string) *drainWatch {
+	return &drainWatch{Service: svc, node: node, began: time.Now(), had: map[terms.Section]terms.Epoch{}, lost: map[terms.Section]bool{}}
 }
 
 func (w *drainWatch) note(m *state.Meta) {
@@ -156,25 +149,25 @@ func (w *drainWatch) progress() (*seqpb.DrainProgress, error) {
 }
 
 // Undrain lets a drained AllocSvr own sections again, or removes a lost one from the node list.
-func (a *allocs) Undrain(ctx context.Context, q *seqpb.DrainRequest) (rep *seqpb.UndrainReply, err error) {
+func (svc *Service) Undrain(ctx context.Context, q *seqpb.DrainRequest) (rep *seqpb.UndrainReply, err error) {
 	rep = &seqpb.UndrainReply{}
 	if q.Remove {
-		defer a.audit(ctx, "remove alloc", q.Node, &rep.Refusal, &err)
-		_, err = a.leader.Decree(ctx, state.RemoveLost{Node: q.Node})
+		defer svc.audit(ctx, "remove alloc", q.Node, &rep.Refusal, &err)
+		_, err = svc.leader.Decree(ctx, state.RemoveLost{Node: q.Node})
 		return rep, err
 	}
-	defer a.audit(ctx, "undrain", q.Node, &rep.Refusal, &err)
-	if _, err := a.leading(); err != nil {
+	defer svc.audit(ctx, "undrain", q.Node, &rep.Refusal, &err)
+	if _, err := svc.leading(); err != nil {
 		return rep, err
 	}
 	var known bool
-	if err := a.group.Read(func(st *state.State) { known = knowsNode(&st.Meta, q.Node) || st.Meta.Draining[q.Node] }); err != nil {
+	if err := svc.group.Read(func(st *state.State) { known = knowsNode(&st.Meta, q.Node) || st.Meta.Draining[q.Node] }); err != nil {
 		return rep, err
 	}
 	if !known {
 		return rep, status.Invalidf(status.UnknownAlloc+" %q", q.Node)
 	}
-	_, err = a.leader.Decree(ctx, state.SetDraining{Node: q.Node})
+	_, err = svc.leader.Decree(ctx, state.SetDraining{Node: q.Node})
 	return rep, err
 }
 
@@ -189,20 +182,20 @@ func knowsNode(m *state.Meta, node string) bool {
 
 // Rebalance balances the sections immediately, even if the imbalance is small or a node was
 // recently lost. A dry run only reports the plan.
-func (a *allocs) Rebalance(ctx context.Context, q *seqpb.RebalanceRequest) (rep *seqpb.RebalanceReply, err error) {
+func (svc *Service) Rebalance(ctx context.Context, q *seqpb.RebalanceRequest) (rep *seqpb.RebalanceReply, err error) {
 	rep = &seqpb.RebalanceReply{}
 	if q.DryRun {
-		defer a.refused(&rep.Refusal, &err)
+		defer svc.refused(&rep.Refusal, &err)
 	} else {
-		defer a.audit(ctx, "rebalance", a.cfg.Set, &rep.Refusal, &err)
+		defer svc.audit(ctx, "rebalance", svc.cfg.Set, &rep.Refusal, &err)
 	}
 	if q.ReleaseAll {
 		if !access.LoginOf(ctx).IsNode() {
 			return rep, status.Invalidf("only a stopping store may release all sections")
 		}
-		done, err := a.leader.ReleaseAll()
+		done, err := svc.leader.ReleaseAll()
 		rep.Releasing = !done
 		return rep, err
 	}
-	return rep, a.leader.Rebalance(rep, q.DryRun)
+	return rep, svc.leader.Rebalance(rep, q.DryRun)
 }

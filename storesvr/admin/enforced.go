@@ -24,7 +24,7 @@ var enforcePoll = backoff.Policy{First: 2 * time.Millisecond, Longest: 200 * tim
 // awaitEnforced waits until the connected nodes of all Sets enforce a version of the user list. It returns
 // the nodes and Sets that have not confirmed that in time. The change is committed already, so the
 // wait ends early enough for the caller to learn of it.
-func (o overview) awaitEnforced(ctx context.Context, version uint64) (unconfirmed []string) {
+func (svc *Service) awaitEnforced(ctx context.Context, version uint64) (unconfirmed []string) {
 	wait := enforceWaitMax
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)*3/4)
@@ -32,10 +32,10 @@ func (o overview) awaitEnforced(ctx context.Context, version uint64) (unconfirme
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	var mu sync.Mutex
-	o.forEachSet(func(set *seqpb.SetSummary) {
+	svc.forEachSet(func(set *seqpb.SetSummary) {
 		lagging := []string{"set " + set.Name}
-		for polls := 0; len(lagging) > 0 && o.ctx.Err() == nil && notify.Pause(ctx, enforcePoll.Delay(polls)); polls++ {
-			if said := o.leaderStatus(ctx, set); said != nil && ctx.Err() == nil {
+		for polls := 0; len(lagging) > 0 && svc.ctx.Err() == nil && notify.Pause(ctx, enforcePoll.Delay(polls)); polls++ {
+			if said := svc.leaderStatus(ctx, set); said != nil && ctx.Err() == nil {
 				lagging = laggingNodes(said, version)
 			}
 		}
@@ -67,10 +67,10 @@ func laggingNodes(set *seqpb.SetStatus, version uint64) (nodes []string) {
 }
 
 // forEachSet calls visit concurrently with the name and the stores of each Set, and waits for all calls.
-func (o overview) forEachSet(visit func(*seqpb.SetSummary)) {
+func (svc *Service) forEachSet(visit func(*seqpb.SetSummary)) {
 	var all []*seqpb.SetSummary
 	// A state machine failure is reported elsewhere.
-	_ = o.group.Read(func(st *state.State) {
+	_ = svc.group.Read(func(st *state.State) {
 		for _, info := range st.Published.Sets {
 			all = append(all, &seqpb.SetSummary{Name: info.Name, Stores: info.Stores})
 		}
@@ -83,12 +83,12 @@ func (o overview) forEachSet(visit func(*seqpb.SetSummary)) {
 }
 
 // leaderStatus returns a Set's status, or nil unless it comes from the Set's leader.
-func (o overview) leaderStatus(ctx context.Context, set *seqpb.SetSummary) *seqpb.SetStatus {
+func (svc *Service) leaderStatus(ctx context.Context, set *seqpb.SetSummary) *seqpb.SetStatus {
 	// Ask as this node. The caller's change may have ended the caller's own right to the status.
-	own, cancel := context.WithTimeout(o.ctx, 3*o.peerTimeout())
+	own, cancel := context.WithTimeout(svc.ctx, 3*svc.peerTimeout())
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	rep, err := o.statusOf(own, set)
+	rep, err := svc.statusOf(own, set)
 	if err != nil || !isFromLeader(rep) || rep.Sets[0].Name != set.Name {
 		return nil
 	}

@@ -12,14 +12,14 @@ import (
 )
 
 // Events returns the newest events of the whole cluster.
-func (d directory) Events(ctx context.Context, q *seqpb.EventsRequest) (rep *seqpb.EventsReply, err error) {
+func (svc *Service) Events(ctx context.Context, q *seqpb.EventsRequest) (rep *seqpb.EventsReply, err error) {
 	rep = &seqpb.EventsReply{}
-	defer d.refused(&rep.Refusal, &err)
-	if err := d.requireDirectoryLeader(); err != nil {
+	defer svc.refused(&rep.Refusal, &err)
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	var log state.Events
-	if err := d.group.Read(func(st *state.State) { log = st.Meta.Events }); err != nil {
+	if err := svc.group.Read(func(st *state.State) { log = st.Meta.Events }); err != nil {
 		return rep, err
 	}
 	for number, e := range log.After(q.After) {
@@ -36,15 +36,15 @@ func (d directory) Events(ctx context.Context, q *seqpb.EventsRequest) (rep *seq
 
 // record appends an AllocSvr's event. Every node that takes part in a job reports it, and only the
 // first report is kept.
-func (d directory) record(ctx context.Context, e *seqpb.Event) error {
+func (svc *Service) record(ctx context.Context, e *seqpb.Event) error {
 	if !access.LoginOf(ctx).IsNode() {
 		return status.Invalidf("only nodes can add to the audit log")
 	}
 	event := state.Event{TimeMS: int64(e.TimeMs), Kind: e.Kind, Set: e.Set, About: e.About, User: e.User, From: e.From, Detail: e.Detail, Failed: e.Failed}
-	d.recording.Lock()
-	defer d.recording.Unlock()
+	svc.recording.Lock()
+	defer svc.recording.Unlock()
 	known := false
-	err := d.group.Read(func(st *state.State) {
+	err := svc.group.Read(func(st *state.State) {
 		known = terms.IsJob(e.Kind) && slices.ContainsFunc(st.Events.List, func(old state.Event) bool {
 			return old.Kind == e.Kind && old.About == e.About && old.User == e.User
 		})
@@ -52,5 +52,5 @@ func (d directory) record(ctx context.Context, e *seqpb.Event) error {
 	if err != nil || known {
 		return err
 	}
-	return d.commit(ctx, state.Note{Events: []state.Event{event}})
+	return svc.commit(ctx, state.Note{Events: []state.Event{event}})
 }

@@ -23,48 +23,46 @@ import (
 
 const catchUpPoll = 50 * time.Millisecond
 
-type members struct{ *node }
-
 // AddStore adds a store to the Raft group. The store replicates as a non-voter until it has caught
 // up, so that the quorum never depends on an empty disk, and then becomes a voter. Repeating the
 // call resumes an interrupted addition.
-func (s members) AddStore(ctx context.Context, q *seqpb.AddStoreRequest) (rep *seqpb.StoreChangeReply, err error) {
+func (svc *Service) AddStore(ctx context.Context, q *seqpb.AddStoreRequest) (rep *seqpb.StoreChangeReply, err error) {
 	rep = &seqpb.StoreChangeReply{}
-	defer s.audit(ctx, "add store", q.Id+" at "+q.RaftAddr, &rep.Refusal, &err)
-	leading, err := s.leading()
+	defer svc.audit(ctx, "add store", q.Id+" at "+q.RaftAddr, &rep.Refusal, &err)
+	leading, err := svc.leading()
 	if err != nil {
 		return rep, err
 	}
-	if err := s.checkAdd(q); err != nil {
+	if err := svc.checkAdd(q); err != nil {
 		return rep, err
 	}
 	member := raftnode.Member{ID: q.Id, RaftAddr: q.RaftAddr}
-	if !slices.ContainsFunc(s.group.Members(), func(m raftnode.Member) bool { return m.ID == q.Id && m.Voter }) {
-		if err := s.group.AddMember(ctx, member); err != nil {
+	if !slices.ContainsFunc(svc.group.Members(), func(m raftnode.Member) bool { return m.ID == q.Id && m.Voter }) {
+		if err := svc.group.AddMember(ctx, member); err != nil {
 			return rep, err
 		}
-		if err := s.waitCaughtUp(ctx, leading, q.Id, q.Addr); err != nil {
+		if err := svc.waitCaughtUp(ctx, leading, q.Id, q.Addr); err != nil {
 			return rep, err
 		}
 	}
 	member.Voter = true
-	if err := s.group.AddMember(ctx, member); err != nil {
+	if err := svc.group.AddMember(ctx, member); err != nil {
 		return rep, err
 	}
 	known := state.StoreNode{ID: q.Id, RaftAddr: q.RaftAddr, RPCAddr: q.Addr}
-	if err := s.group.Read(func(st *state.State) { known.HTTPAddr = st.Meta.Stores[q.Id].HTTPAddr }); err != nil {
+	if err := svc.group.Read(func(st *state.State) { known.HTTPAddr = st.Meta.Stores[q.Id].HTTPAddr }); err != nil {
 		return rep, err
 	}
-	if _, err := s.group.Propose(ctx, state.PutStore{Node: known}); err != nil {
+	if _, err := svc.group.Propose(ctx, state.PutStore{Node: known}); err != nil {
 		return rep, err
 	}
-	s.waitKnown(ctx, leading)
-	s.log.Info("store added", zap.String("node", q.Id), zap.String("raft", q.RaftAddr))
-	rep.Members = memberTexts(s.group.Members())
+	svc.waitKnown(ctx, leading)
+	svc.log.Info("store added", zap.String("node", q.Id), zap.String("raft", q.RaftAddr))
+	rep.Members = memberTexts(svc.group.Members())
 	return rep, nil
 }
 
-func (s members) checkAdd(q *seqpb.AddStoreRequest) error {
+func (svc *Service) checkAdd(q *seqpb.AddStoreRequest) error {
 	// A snapshot stores the members as JSON, which would alter invalid text and so fail its checksum.
 	if !utf8.ValidString(q.Id) || !utf8.ValidString(q.RaftAddr) || !utf8.ValidString(q.Addr) {
 		return status.Invalidf("a store's ID and addresses must be valid UTF-8")
@@ -77,9 +75,9 @@ func (s members) checkAdd(q *seqpb.AddStoreRequest) error {
 			return status.Invalidf("address %q of store %q: %v", a, q.Id, err)
 		}
 	}
-	for _, m := range s.group.Members() {
+	for _, m := range svc.group.Members() {
 		switch {
-		case m.ID == q.Id && m.RaftAddr != q.RaftAddr && m.Silent == 0 && s.group.ReachedAt(m.ID) != q.RaftAddr:
+		case m.ID == q.Id && m.RaftAddr != q.RaftAddr && m.Silent == 0 && svc.group.ReachedAt(m.ID) != q.RaftAddr:
 			return status.Invalidf("store %q is a member at %s and answers there: stop it first", q.Id, m.RaftAddr)
 		case m.ID != q.Id && m.RaftAddr == q.RaftAddr:
 			return status.Invalidf("raft address %s is used by store %q", q.RaftAddr, m.ID)
@@ -90,14 +88,11 @@ func (s members) checkAdd(q *seqpb.AddStoreRequest) error {
 
 // waitCaughtUp waits until a new store has applied all entries that were committed before it
 // joined.
-func (s members) waitCaughtUp(ctx, leading context.Context, id, addr string) error {
-	if s.cfg.Dial == nil {
-		return nil // without a dialer, this node cannot check the new store's progress
-	}
-	target := s.group.Status().Applied
+func (svc *Service) waitCaughtUp(ctx, leading context.Context, id, addr string) error {
+	target := svc.group.Status().Applied
 	for {
-		pctx, cancel := context.WithTimeout(ctx, s.peerTimeout())
-		applied, err := s.cfg.appliedBy(pctx, addr, id)
+		pctx, cancel := context.WithTimeout(ctx, svc.peerTimeout())
+		applied, err := svc.cfg.appliedBy(pctx, addr, id)
 		cancel()
 		if err == nil && applied >= target {
 			return nil
@@ -114,64 +109,64 @@ func (s members) waitCaughtUp(ctx, leading context.Context, id, addr string) err
 
 // waitKnown waits until the other responsive stores have learned that the new member may vote. If
 // the leader failed before then, the remaining stores could not elect a new one.
-func (s members) waitKnown(ctx, leading context.Context) {
+func (svc *Service) waitKnown(ctx, leading context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, m := range s.group.Members() {
-		addr, _ := s.addrOf(m)
-		if m.ID == s.cfg.Self.ID || m.Silent != 0 || addr == "" {
+	for _, m := range svc.group.Members() {
+		addr, _ := svc.addrOf(m)
+		if m.ID == svc.cfg.Self.ID || m.Silent != 0 || addr == "" {
 			continue
 		}
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, s.peerTimeout())
+			ctx, cancel := context.WithTimeout(ctx, svc.peerTimeout())
 			defer cancel()
-			_ = s.waitCaughtUp(ctx, leading, m.ID, addr)
+			_ = svc.waitCaughtUp(ctx, leading, m.ID, addr)
 		})
 	}
 }
 
 // RemoveStore removes a store from the Raft group. If that store is the leader, it only transfers
 // leadership, and the caller must repeat the request on the new leader.
-func (s members) RemoveStore(ctx context.Context, q *seqpb.RemoveStoreRequest) (rep *seqpb.StoreChangeReply, err error) {
+func (svc *Service) RemoveStore(ctx context.Context, q *seqpb.RemoveStoreRequest) (rep *seqpb.StoreChangeReply, err error) {
 	rep = &seqpb.StoreChangeReply{}
-	defer s.audit(ctx, "remove store", q.Id, &rep.Refusal, &err)
-	if _, err := s.leading(); err != nil {
+	defer svc.audit(ctx, "remove store", q.Id, &rep.Refusal, &err)
+	if _, err := svc.leading(); err != nil {
 		return rep, err
 	}
-	if !s.halfRemoved(q.Id) {
-		if err := s.checkRemove(ctx, q.Id); err != nil {
+	if !svc.halfRemoved(q.Id) {
+		if err := svc.checkRemove(ctx, q.Id); err != nil {
 			return rep, err
 		}
-		if q.Id == s.cfg.Self.ID {
-			if err := s.group.Transfer(ctx); err != nil {
+		if q.Id == svc.cfg.Self.ID {
+			if err := svc.group.Transfer(ctx); err != nil {
 				return rep, fmt.Errorf("leadership transfer failed: %w", err)
 			}
 			rep.Refusal = status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "store %q has transferred leadership: ask the next leader", q.Id)
 			return rep, nil
 		}
-		if err := s.group.RemoveMember(ctx, q.Id); err != nil {
+		if err := svc.group.RemoveMember(ctx, q.Id); err != nil {
 			return rep, err
 		}
 	}
-	if _, err := s.group.Propose(ctx, state.DropStore{ID: q.Id}); err != nil {
+	if _, err := svc.group.Propose(ctx, state.DropStore{ID: q.Id}); err != nil {
 		return rep, err
 	}
-	s.log.Info("store removed", zap.String("node", q.Id))
-	rep.Members = memberTexts(s.group.Members())
+	svc.log.Info("store removed", zap.String("node", q.Id))
+	rep.Members = memberTexts(svc.group.Members())
 	return rep, nil
 }
 
 // halfRemoved reports whether a store has left the Raft configuration but is still in the
 // replicated store list. That happens when the leader fails between the two steps of a removal.
-func (s members) halfRemoved(id string) (yes bool) {
-	_ = s.group.Read(func(st *state.State) { _, yes = st.Meta.Stores[id] })
-	return yes && !slices.ContainsFunc(s.group.Members(), func(m raftnode.Member) bool { return m.ID == id })
+func (svc *Service) halfRemoved(id string) (yes bool) {
+	_ = svc.group.Read(func(st *state.State) { _, yes = st.Meta.Stores[id] })
+	return yes && !slices.ContainsFunc(svc.group.Members(), func(m raftnode.Member) bool { return m.ID == id })
 }
 
 // checkRemove rejects a removal that would leave the group without a responsive majority.
-func (s members) checkRemove(ctx context.Context, id string) error {
+func (svc *Service) checkRemove(ctx context.Context, id string) error {
 	known, voters, alive := false, 0, 0
-	for _, m := range s.group.Members() {
+	for _, m := range svc.group.Members() {
 		if m.ID == id {
 			known = true
 			continue
@@ -180,13 +175,13 @@ func (s members) checkRemove(ctx context.Context, id string) error {
 			continue
 		}
 		voters++
-		if m.ID == s.cfg.Self.ID || s.isResponsive(ctx, m) {
+		if m.ID == svc.cfg.Self.ID || svc.isResponsive(ctx, m) {
 			alive++
 		}
 	}
 	switch {
 	case !known:
-		return status.Invalidf("there is no store %q: members are %s", id, strings.Join(memberTexts(s.group.Members()), ", "))
+		return status.Invalidf("there is no store %q: members are %s", id, strings.Join(memberTexts(svc.group.Members()), ", "))
 	case voters == 0:
 		return status.Invalidf("store %q is the last one", id)
 	case alive < voters/2+1:
@@ -197,25 +192,25 @@ func (s members) checkRemove(ctx context.Context, id string) error {
 
 // isResponsive reports whether a member is up and can write, by sending it a request. Raft's own view
 // is not enough, because Raft notices a failure only after a timeout, and a hung disk not at all.
-func (s members) isResponsive(ctx context.Context, m raftnode.Member) bool {
+func (svc *Service) isResponsive(ctx context.Context, m raftnode.Member) bool {
 	if m.Silent != 0 {
 		return false
 	}
-	addr, err := s.addrOf(m)
+	addr, err := svc.addrOf(m)
 	if err != nil {
 		return false
 	}
-	if s.cfg.Dial == nil || addr == "" {
+	if addr == "" {
 		return true // the member cannot be probed, so trust Raft's view
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.peerTimeout())
+	ctx, cancel := context.WithTimeout(ctx, svc.peerTimeout())
 	defer cancel()
-	own, err := s.cfg.ownStatus(ctx, addr, m.ID)
+	own, err := svc.cfg.ownStatus(ctx, addr, m.ID)
 	return err == nil && own.GetReport().GetDiskStalledMs() == 0
 }
 
-func (s members) addrOf(m raftnode.Member) (addr string, err error) {
-	err = s.group.Read(func(st *state.State) { addr = st.Meta.Stores[m.ID].RPCAddr })
+func (svc *Service) addrOf(m raftnode.Member) (addr string, err error) {
+	err = svc.group.Read(func(st *state.State) { addr = st.Meta.Stores[m.ID].RPCAddr })
 	return addr, err
 }
 

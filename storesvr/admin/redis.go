@@ -15,18 +15,18 @@ import (
 )
 
 // RedisMap stores the given entries. Without any, it stores what the nodes' settings add.
-func (d directory) RedisMap(ctx context.Context, q *seqpb.RedisMapRequest) (rep *seqpb.UserChangeReply, err error) {
+func (svc *Service) RedisMap(ctx context.Context, q *seqpb.RedisMapRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
 	var before, after string
 	defer func() {
-		d.refused(&rep.Refusal, &err)
+		svc.refused(&rep.Refusal, &err)
 		if len(q.Entries) > 0 {
-			d.note(ctx, "map Redis databases", strings.Join(q.Entries, " "), "", rep.Refusal, err)
+			svc.note(ctx, "map Redis databases", strings.Join(q.Entries, " "), "", rep.Refusal, err)
 		} else if after != before && rep.Refusal == nil && err == nil {
-			d.note(ctx, "map Redis databases", after, "taken from the nodes' redis_databases", nil, nil)
+			svc.note(ctx, "map Redis databases", after, "taken from the nodes' redis_databases", nil, nil)
 		}
 	}()
-	if err := d.requireDirectoryLeader(); err != nil {
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	entries, err := rediskey.ParseDatabases(q.Entries)
@@ -35,7 +35,7 @@ func (d directory) RedisMap(ctx context.Context, q *seqpb.RedisMapRequest) (rep 
 	}
 	var isFirst bool
 	var obstacle error
-	if err := d.group.Read(func(st *state.State) { isFirst, obstacle = st.Users.RedisDatabases == nil, checkMayMap(&st.Meta) }); err != nil {
+	if err := svc.group.Read(func(st *state.State) { isFirst, obstacle = st.Users.RedisDatabases == nil, checkMayMap(&st.Meta) }); err != nil {
 		return rep, err
 	}
 	if obstacle != nil {
@@ -44,11 +44,11 @@ func (d directory) RedisMap(ctx context.Context, q *seqpb.RedisMapRequest) (rep 
 	// The nodes follow their own settings until the first mapping is stored, so that mapping must include them.
 	var settings map[string]rediskey.Databases
 	if isFirst || len(entries) == 0 {
-		if settings, err = overview(d).redisSettings(ctx); err != nil {
+		if settings, err = svc.redisSettings(ctx); err != nil {
 			return rep, &status.Refused{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%v", err)}
 		}
 	}
-	return rep, d.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
+	return rep, svc.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
 		stored, err := rediskey.ParseStored(m.Users.RedisDatabases)
 		if err := errors.Join(err, entries.Check(m.Spaces())); err != nil {
 			return nil, err
@@ -71,12 +71,12 @@ func checkMayMap(m *state.Meta) error {
 }
 
 // redisSettings returns the redis_databases of the nodes of all Sets, or an error if one is unknown.
-func (o overview) redisSettings(ctx context.Context) (map[string]rediskey.Databases, error) {
+func (svc *Service) redisSettings(ctx context.Context) (map[string]rediskey.Databases, error) {
 	var mu sync.Mutex
 	var nodes []*seqpb.AllocStatus
 	var silent error
-	o.forEachSet(func(set *seqpb.SetSummary) {
-		said := o.leaderStatus(ctx, set)
+	svc.forEachSet(func(set *seqpb.SetSummary) {
+		said := svc.leaderStatus(ctx, set)
 		mu.Lock()
 		defer mu.Unlock()
 		if nodes = append(nodes, said.GetAllocs()...); said == nil {

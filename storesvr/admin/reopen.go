@@ -13,12 +13,12 @@ import (
 )
 
 // reopenCommand builds the Reopen command, choosing the safety margin to add to every counter.
-func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetReply) (c state.Reopen, err error) {
+func (svc *Service) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetReply) (c state.Reopen, err error) {
 	var m state.Meta
-	if err := t.group.Read(func(st *state.State) { m = st.Clone() }); err != nil {
+	if err := svc.group.Read(func(st *state.State) { m = st.Clone() }); err != nil {
 		return c, err
 	}
-	rep.Margin, rep.WitnessedGrowth = q.Margin, t.witnessedGrowth(&m)
+	rep.Margin, rep.WitnessedGrowth = q.Margin, svc.witnessedGrowth(&m)
 	if q.Estimated {
 		if rep.WitnessedGrowth >= growth.Unbounded/2 {
 			return c, status.Invalidf("surviving AllocSvrs saw a counter jump by %d or more: advance that key again, then pass --margin", rep.WitnessedGrowth)
@@ -34,35 +34,35 @@ func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetRe
 
 // openAsNew opens a first Set that was bootstrapped closed, without a margin. It waits for no lease, because
 // such a Set has never granted one.
-func (t thisSet) openAsNew(ctx context.Context) error {
-	if _, err := t.leading(); err != nil {
+func (svc *Service) openAsNew(ctx context.Context) error {
+	if _, err := svc.leading(); err != nil {
 		return err
 	}
-	if err := t.cfg.CheckNoBackups(ctx); err != nil {
+	if err := svc.cfg.CheckNoBackups(ctx); err != nil {
 		return status.Invalidf("nothing was opened: %v", err)
 	}
-	first, err := t.group.Scan(disk.Filter{}, terms.Key{}, 1)
+	first, err := svc.group.Scan(disk.Filter{}, terms.Key{}, 1)
 	switch m := &first.Meta; {
 	case err != nil:
 		return err
 	case !status.AwaitsRestore(m.Closed) || m.Directory == nil || len(m.Directory.Map.Sets) > 1:
-		return status.Invalidf("set %s is not the only Set of a cluster that has never served, so it cannot start at 1: see seqctl status", t.cfg.Set)
+		return status.Invalidf("set %s is not the only Set of a cluster that has never served, so it cannot start at 1: see seqctl status", svc.cfg.Set)
 	case len(first.Records) > 0:
-		return status.Invalidf("set %s has counters from a restore or an import, so it is not new: pass --margin", t.cfg.Set)
+		return status.Invalidf("set %s has counters from a restore or an import, so it is not new: pass --margin", svc.cfg.Set)
 	}
-	if _, err := t.leader.Decree(ctx, state.Reopen{}); err != nil {
+	if _, err := svc.leader.Decree(ctx, state.Reopen{}); err != nil {
 		return err
 	}
-	t.log.Warn("set opened as a new cluster")
+	svc.log.Warn("set opened as a new cluster")
 	return nil
 }
 
 // witnessedGrowth estimates how many issued numbers the stores have lost. It compares the total
 // counter growth that the AllocSvrs have seen with the total that this store has.
-func (t thisSet) witnessedGrowth(m *state.Meta) uint64 {
-	own := t.group.Growth().Total
+func (svc *Service) witnessedGrowth(m *state.Meta) uint64 {
+	own := svc.group.Growth().Total
 	seen := own
-	for _, a := range t.leader.Allocs(m) {
+	for _, a := range svc.leader.Allocs(m) {
 		seen = max(seen, a.Report.GetGrowth())
 	}
 	return seen - own

@@ -23,23 +23,23 @@ const (
 )
 
 // Restart restarts an AllocSvr in place, and returns when the new process has renewed the lease.
-func (a *allocs) Restart(ctx context.Context, q *seqpb.RestartRequest) (rep *seqpb.RestartReply, err error) {
+func (svc *Service) Restart(ctx context.Context, q *seqpb.RestartRequest) (rep *seqpb.RestartReply, err error) {
 	rep = &seqpb.RestartReply{}
 	defer func() {
-		a.refused(&rep.Refusal, &err)
-		a.note(ctx, "restart", q.Node, fmt.Sprintf("back after %d ms, %d sections moved, %d lost", rep.Ms, rep.Moved, rep.Lost), rep.Refusal, err)
+		svc.refused(&rep.Refusal, &err)
+		svc.note(ctx, "restart", q.Node, fmt.Sprintf("back after %d ms, %d sections moved, %d lost", rep.Ms, rep.Moved, rep.Lost), rep.Refusal, err)
 	}()
-	leading, err := a.leading()
+	leading, err := svc.leading()
 	if err != nil {
 		return rep, err
 	}
-	if _, already := a.restarting.LoadOrStore(q.Node, true); already {
+	if _, already := svc.restarting.LoadOrStore(q.Node, true); already {
 		return rep, status.Invalidf("node %q is being restarted already: see seqctl nodes", q.Node)
 	}
-	defer a.restarting.Delete(q.Node)
-	w, before := a.watchNode(q.Node), a.leader.Serving(q.Node)
+	defer svc.restarting.Delete(q.Node)
+	w, before := svc.watchNode(q.Node), svc.leader.Serving(q.Node)
 	var addr string
-	if err := a.group.Read(func(st *state.State) {
+	if err := svc.group.Read(func(st *state.State) {
 		if s := st.Meta.Sessions[before.ID]; s != nil {
 			addr = s.Addr
 		}
@@ -47,15 +47,15 @@ func (a *allocs) Restart(ctx context.Context, q *seqpb.RestartRequest) (rep *seq
 	}); err != nil {
 		return rep, err
 	}
-	if addr == "" || a.cfg.DialAlloc == nil {
+	if addr == "" || svc.cfg.DialAlloc == nil {
 		return rep, status.Invalidf(status.UnknownAlloc+" %q that serves", q.Node)
 	}
-	c, err := a.cfg.DialAlloc(addr)
+	c, err := svc.cfg.DialAlloc(addr)
 	if err != nil {
 		return rep, err
 	}
 	defer c.Close()
-	a.leader.ExpectRestart(before.ID)
+	svc.leader.ExpectRestart(before.ID)
 	asked, cancel := context.WithTimeout(ctx, restartReplyTimeout)
 	defer cancel()
 	next, err := c.GoOnAnew(asked, q)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/health"
@@ -17,22 +18,22 @@ import (
 const setAskTimeout = time.Second
 
 // SetList lists all Sets with their health, which it queries with a short timeout.
-func (o overview) SetList(ctx context.Context, _ *seqpb.SetListRequest) (rep *seqpb.SetListReply, err error) {
+func (svc *Service) SetList(ctx context.Context, _ *seqpb.SetListRequest) (rep *seqpb.SetListReply, err error) {
 	rep = &seqpb.SetListReply{}
-	defer o.refused(&rep.Refusal, &err)
-	if err := o.requireDirectoryLeader(); err != nil {
+	defer svc.refused(&rep.Refusal, &err)
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	var p sets.Published
 	var moves []sets.Move
 	var spaces []terms.Space
-	if err := o.group.Read(func(st *state.State) {
+	if err := svc.group.Read(func(st *state.State) {
 		p, moves, spaces = st.Meta.Published, st.Meta.Directory.Moves, st.Meta.Spaces()
 	}); err != nil {
 		return rep, err
 	}
 	rep.MapVersion, rep.Unassigned = p.Map.Version, sets.Texts(p.Map.Owned(sets.Unassigned), spaces)
-	done := make(chan struct{}, len(p.Sets))
+	var asked sync.WaitGroup
 	for _, info := range p.Sets {
 		ranges := sets.Texts(sets.Live(p.Map.Owned(info.Name), spaces), spaces)
 		s := &seqpb.SetSummary{Name: info.Name, Directory: info.Name == p.Home, Ranges: ranges, Stores: info.Stores}
@@ -42,21 +43,16 @@ func (o overview) SetList(ctx context.Context, _ *seqpb.SetListRequest) (rep *se
 			}
 		}
 		rep.Sets = append(rep.Sets, s)
-		go func() {
-			o.fillHealth(ctx, s)
-			done <- struct{}{}
-		}()
+		asked.Go(func() { svc.fillHealth(ctx, s) })
 	}
-	for range p.Sets {
-		<-done
-	}
+	asked.Wait()
 	return rep, nil
 }
 
-func (o overview) fillHealth(ctx context.Context, s *seqpb.SetSummary) {
+func (svc *Service) fillHealth(ctx context.Context, s *seqpb.SetSummary) {
 	ctx, cancel := context.WithTimeout(ctx, setAskTimeout)
 	defer cancel()
-	rep, err := o.statusOf(ctx, s)
+	rep, err := svc.statusOf(ctx, s)
 	if err != nil {
 		s.Health = "unreachable"
 		return
@@ -71,9 +67,9 @@ func (o overview) fillHealth(ctx context.Context, s *seqpb.SetSummary) {
 }
 
 // statusOf queries all stores of a Set concurrently and returns the most complete reply.
-func (o overview) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.StatusReply, error) {
-	if s.Name == o.cfg.Set {
-		return o.Status(ctx, &seqpb.StatusRequest{})
+func (svc *Service) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.StatusReply, error) {
+	if s.Name == svc.cfg.Set {
+		return svc.Status(ctx, &seqpb.StatusRequest{})
 	}
 	if len(s.Stores) == 0 {
 		return nil, errNobodyToAsk
@@ -87,7 +83,7 @@ func (o overview) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.Sta
 	answers := make(chan answer, len(s.Stores))
 	for _, addr := range s.Stores {
 		go func() {
-			rep, err := o.cfg.status(ctx, addr, false)
+			rep, err := svc.cfg.status(ctx, addr, false)
 			answers <- answer{rep, err}
 		}()
 	}

@@ -14,66 +14,63 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// directory implements the cluster-wide operations, which only the directory Set serves.
-type directory struct{ *node }
-
-func (d directory) commit(ctx context.Context, c state.Command) error {
-	if err := d.requireDirectoryLeader(); err != nil {
+func (svc *Service) commit(ctx context.Context, c state.Command) error {
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return err
 	}
-	_, err := d.leader.Decree(ctx, c)
+	_, err := svc.leader.Decree(ctx, c)
 	return err
 }
 
 // SetCreate adds an already running Set to the Set map.
-func (d directory) SetCreate(ctx context.Context, q *seqpb.SetCreateRequest) (rep *seqpb.SetChangeReply, err error) {
+func (svc *Service) SetCreate(ctx context.Context, q *seqpb.SetCreateRequest) (rep *seqpb.SetChangeReply, err error) {
 	rep = &seqpb.SetChangeReply{}
-	defer d.audit(ctx, "create set", q.Name, &rep.Refusal, &err)
-	if err := d.requireDirectoryLeader(); err != nil {
+	defer svc.audit(ctx, "create set", q.Name, &rep.Refusal, &err)
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	// Do the local checks first, because they need no network calls.
 	var wrong error
-	if err := d.group.Read(func(st *state.State) { wrong = st.Meta.Directory.Clone().CreateSet(q.Name, q.Stores) }); err != nil {
+	if err := svc.group.Read(func(st *state.State) { wrong = st.Meta.Directory.Clone().CreateSet(q.Name, q.Stores) }); err != nil {
 		return rep, err
 	}
 	for _, addr := range q.Stores {
 		if wrong == nil {
-			wrong = d.checkStore(ctx, q.Name, addr)
+			wrong = svc.checkStore(ctx, q.Name, addr)
 		}
 	}
 	if wrong == nil {
 		var leader *seqpb.PartStateReply
-		if leader, wrong = d.moves.CheckQuorum(ctx, q.Name, q.Stores); wrong == nil {
-			wrong = status.CheckVersion("store "+leader.Store, leader.MaxVersion, d.group.ClusterVersion())
+		if leader, wrong = svc.moves.CheckQuorum(ctx, q.Name, q.Stores); wrong == nil {
+			wrong = status.CheckVersion("store "+leader.Store, leader.MaxVersion, svc.group.ClusterVersion())
 		}
 	}
 	if wrong != nil {
 		return rep, status.Invalidf("%v", wrong)
 	}
-	return rep, d.changeMap(ctx, state.CreateSet{Name: q.Name, Stores: q.Stores}, rep)
+	return rep, svc.changeMap(ctx, state.CreateSet{Name: q.Name, Stores: q.Stores}, rep)
 }
 
 // SetRetire removes a Set that owns no ranges from the Set map.
-func (d directory) SetRetire(ctx context.Context, q *seqpb.SetRetireRequest) (rep *seqpb.SetChangeReply, err error) {
+func (svc *Service) SetRetire(ctx context.Context, q *seqpb.SetRetireRequest) (rep *seqpb.SetChangeReply, err error) {
 	rep = &seqpb.SetChangeReply{}
-	defer d.audit(ctx, "retire set", q.Name, &rep.Refusal, &err)
-	return rep, d.changeMap(ctx, state.RetireSet{Name: q.Name}, rep)
+	defer svc.audit(ctx, "retire set", q.Name, &rep.Refusal, &err)
+	return rep, svc.changeMap(ctx, state.RetireSet{Name: q.Name}, rep)
 }
 
-func (d directory) changeMap(ctx context.Context, c state.Command, rep *seqpb.SetChangeReply) error {
-	if err := d.commit(ctx, c); err != nil {
+func (svc *Service) changeMap(ctx context.Context, c state.Command, rep *seqpb.SetChangeReply) error {
+	if err := svc.commit(ctx, c); err != nil {
 		return err
 	}
-	return d.group.Read(func(st *state.State) { rep.MapVersion = st.Meta.Published.Map.Version })
+	return svc.group.Read(func(st *state.State) { rep.MapVersion = st.Meta.Published.Map.Version })
 }
 
 // SpaceAdd adds a key space.
-func (d directory) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (rep *seqpb.SpaceAddReply, err error) {
+func (svc *Service) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (rep *seqpb.SpaceAddReply, err error) {
 	rep = &seqpb.SpaceAddReply{}
 	name := q.Space.GetName()
-	defer d.audit(ctx, "add space", name+":"+q.Space.GetKind(), &rep.Refusal, &err)
-	if err := d.requireDirectoryLeader(); err != nil {
+	defer svc.audit(ctx, "add space", name+":"+q.Space.GetKind(), &rep.Refusal, &err)
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	kind, err := terms.ParseKind(q.Space.GetKind())
@@ -82,33 +79,33 @@ func (d directory) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (rep 
 	}
 	space := terms.Space{Name: name, Kind: kind, MaxUID: q.Space.GetMaxUid(), Exact: q.Space.GetExact()}
 	space.Dropped = q.Space.GetDropped()
-	rep.Space, err = d.commitSpace(ctx, name, state.AddSpace{Space: space})
+	rep.Space, err = svc.commitSpace(ctx, name, state.AddSpace{Space: space})
 	return rep, err
 }
 
 // dropSpace drops a space, or only checks that nothing forbids it. A check that passes is not audited.
-func (d directory) dropSpace(ctx context.Context, name string, checkOnly bool) (rep *seqpb.SpaceSetReply, err error) {
+func (svc *Service) dropSpace(ctx context.Context, name string, checkOnly bool) (rep *seqpb.SpaceSetReply, err error) {
 	rep = &seqpb.SpaceSetReply{}
 	defer func() {
 		if !checkOnly || err != nil {
-			d.audit(ctx, "drop space", name, &rep.Refusal, &err)
+			svc.audit(ctx, "drop space", name, &rep.Refusal, &err)
 		}
 	}()
-	if err := d.requireDirectoryLeader(); err != nil {
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	// A Set of an older release would take the dropped space for a live one.
-	if err := d.moves.CheckOtherSets(ctx, state.MinVersion); err != nil {
+	if err := svc.moves.CheckOtherSets(ctx, state.MinVersion); err != nil {
 		return rep, status.Invalidf("nothing was dropped: %v", err)
 	}
 	drop := state.DropSpace{Space: name}
 	if !checkOnly {
-		rep.Space, err = d.commitSpace(ctx, name, drop)
+		rep.Space, err = svc.commitSpace(ctx, name, drop)
 		return rep, err
 	}
 	var space terms.Space
 	var obstacle error
-	if err := d.group.Read(func(st *state.State) { space, obstacle = drop.Check(&st.Meta) }); err != nil {
+	if err := svc.group.Read(func(st *state.State) { space, obstacle = drop.Check(&st.Meta) }); err != nil {
 		return rep, err
 	}
 	if obstacle != nil {
@@ -120,11 +117,11 @@ func (d directory) dropSpace(ctx context.Context, name string, checkOnly bool) (
 
 // commitSpace commits a command that adds or changes a space, and returns the space. The change
 // reaches the nodes as part of the Set map.
-func (d directory) commitSpace(ctx context.Context, name string, c state.Command) (space *seqpb.Space, err error) {
-	if err := d.commit(ctx, c); err != nil {
+func (svc *Service) commitSpace(ctx context.Context, name string, c state.Command) (space *seqpb.Space, err error) {
+	if err := svc.commit(ctx, c); err != nil {
 		return nil, err
 	}
-	err = d.group.Read(func(st *state.State) {
+	err = svc.group.Read(func(st *state.State) {
 		for _, s := range status.Spaces(st.Meta.Spaces()) {
 			if s.Name == name {
 				space = s
@@ -136,17 +133,17 @@ func (d directory) commitSpace(ctx context.Context, name string, c state.Command
 
 // checkStore verifies that the store at addr is bootstrapped and belongs to this cluster and the
 // named Set.
-func (d directory) checkStore(ctx context.Context, set, addr string) error {
+func (svc *Service) checkStore(ctx context.Context, set, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, setAskTimeout)
 	defer cancel()
-	rep, err := d.cfg.status(ctx, addr, true)
+	rep, err := svc.cfg.status(ctx, addr, true)
 	var own string
-	_ = d.group.Read(func(st *state.State) { own = st.Meta.Genesis.ClusterID })
+	_ = svc.group.Read(func(st *state.State) { own = st.Meta.Genesis.ClusterID })
 	switch {
 	case err != nil:
 		return fmt.Errorf("store %s does not answer: %w: start it first, and give its store port, by default 7110", addr, err)
-	case rep.Cluster != d.cfg.Cluster || rep.ClusterId != "" && rep.ClusterId != own:
-		return fmt.Errorf("store %s belongs to cluster %q with id %q, not %q with id %q", addr, rep.Cluster, rep.ClusterId, d.cfg.Cluster, own)
+	case rep.Cluster != svc.cfg.Cluster || rep.ClusterId != "" && rep.ClusterId != own:
+		return fmt.Errorf("store %s belongs to cluster %q with id %q, not %q with id %q", addr, rep.Cluster, rep.ClusterId, svc.cfg.Cluster, own)
 	case rep.ClusterId == "":
 		return fmt.Errorf("store %s is not bootstrapped yet: check its directory setting, and that a majority of its "+
 			"peers is running", addr)
@@ -170,39 +167,39 @@ func checkNotAlloc(set *seqpb.SetStatus, addr string) error {
 }
 
 // SetMoves returns the status of migrations.
-func (d directory) SetMoves(_ context.Context, q *seqpb.SetMovesRequest) (rep *seqpb.SetMovesReply, err error) {
+func (svc *Service) SetMoves(_ context.Context, q *seqpb.SetMovesRequest) (rep *seqpb.SetMovesReply, err error) {
 	rep = &seqpb.SetMovesReply{}
-	defer d.refused(&rep.Refusal, &err)
-	if err := d.requireDirectoryLeader(); err != nil {
+	defer svc.refused(&rep.Refusal, &err)
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
-	rep.Moves, err = d.moves.Statuses(sets.MoveID(q.Id))
+	rep.Moves, err = svc.moves.Statuses(sets.MoveID(q.Id))
 	return rep, err
 }
 
 // SetMove starts a migration, or only reports its plan in a dry run.
-func (d directory) SetMove(ctx context.Context, q *seqpb.SetMoveRequest) (rep *seqpb.SetMoveReply, err error) {
+func (svc *Service) SetMove(ctx context.Context, q *seqpb.SetMoveRequest) (rep *seqpb.SetMoveReply, err error) {
 	rep = &seqpb.SetMoveReply{}
 	defer func() {
-		d.refused(&rep.Refusal, &err)
+		svc.refused(&rep.Refusal, &err)
 		if !q.DryRun {
-			d.note(ctx, "move", q.From+" to "+q.To, strings.Join(rep.Move.GetRanges(), " "), rep.Refusal, err)
+			svc.note(ctx, "move", q.From+" to "+q.To, strings.Join(rep.Move.GetRanges(), " "), rep.Refusal, err)
 		}
 	}()
-	if err := d.requireDirectoryLeader(); err != nil {
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
-	rep.Move, err = d.moves.Start(ctx, q)
+	rep.Move, err = svc.moves.Start(ctx, q)
 	return rep, err
 }
 
 // SetAbort ends a migration early. Chunks that are already committed stay with the target Set.
-func (d directory) SetAbort(ctx context.Context, q *seqpb.SetAbortRequest) (rep *seqpb.SetMoveReply, err error) {
+func (svc *Service) SetAbort(ctx context.Context, q *seqpb.SetAbortRequest) (rep *seqpb.SetMoveReply, err error) {
 	rep = &seqpb.SetMoveReply{}
-	defer d.audit(ctx, "abort move", fmt.Sprint(q.Id), &rep.Refusal, &err)
-	if err := d.requireDirectoryLeader(); err != nil {
+	defer svc.audit(ctx, "abort move", fmt.Sprint(q.Id), &rep.Refusal, &err)
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
-	rep.Move, err = d.moves.Abort(ctx, sets.MoveID(q.Id), q.TargetLost)
+	rep.Move, err = svc.moves.Abort(ctx, sets.MoveID(q.Id), q.TargetLost)
 	return rep, err
 }

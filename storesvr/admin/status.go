@@ -16,45 +16,43 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/requestlog"
 )
 
-type overview struct{ *node }
-
 // Status can be called on any store. It returns the leader's view if the leader is reachable, and
 // this store's own view otherwise.
-func (o overview) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
-	if !q.GetLocal() && o.leader.Leading() == nil {
+func (svc *Service) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
+	if !q.GetLocal() && svc.leader.Leading() == nil {
 		// Allow twice the usual timeout, because the leader may spend one timeout on an
 		// unresponsive store.
-		pctx, cancel := context.WithTimeout(ctx, 2*o.peerTimeout())
+		pctx, cancel := context.WithTimeout(ctx, 2*svc.peerTimeout())
 		defer cancel()
-		leader := o.leader.Address()
-		if leader == o.cfg.Self.RPCAddr {
+		leader := svc.leader.Address()
+		if leader == svc.cfg.Self.RPCAddr {
 			leader = ""
 		}
-		rep, err := o.cfg.status(pctx, leader, true)
+		rep, err := svc.cfg.status(pctx, leader, true)
 		if err == nil && rep.GetRefusal().GetCode() == seqpb.RefusalCode_REFUSAL_NONE {
 			return rep, nil
 		}
-		return o.leaderlessStatus(ctx)
+		return svc.leaderlessStatus(ctx)
 	}
-	rep, err := o.localStatus()
-	if err == nil && !q.GetNoProbes() && o.leader.Leading() != nil {
-		o.probe(ctx, rep.Sets[0].Stores)
+	rep, err := svc.localStatus()
+	if err == nil && !q.GetNoProbes() && svc.leader.Leading() != nil {
+		svc.probe(ctx, rep.Sets[0].Stores)
 	}
 	return rep, err
 }
 
 // leaderlessStatus returns this store's own view, and marks the stores that it cannot reach.
-func (o overview) leaderlessStatus(ctx context.Context) (*seqpb.StatusReply, error) {
-	rep, err := o.localStatus()
-	if err != nil || o.cfg.Dial == nil {
+func (svc *Service) leaderlessStatus(ctx context.Context) (*seqpb.StatusReply, error) {
+	rep, err := svc.localStatus()
+	if err != nil {
 		return rep, err
 	}
 	stores := rep.Sets[0].Stores
-	if o.leader.Leading() != nil { // this store became the leader while the request was running
-		o.probe(ctx, stores)
+	if svc.leader.Leading() != nil { // this store became the leader while the request was running
+		svc.probe(ctx, stores)
 		return rep, nil
 	}
-	for i, err := range o.probe(ctx, stores) {
+	for i, err := range svc.probe(ctx, stores) {
 		joining := errors.Is(err, errJoining)
 		stores[i].Unreachable = err != nil && !joining
 		if joining {
@@ -66,24 +64,24 @@ func (o overview) leaderlessStatus(ctx context.Context) (*seqpb.StatusReply, err
 	return rep, nil
 }
 
-func (o overview) localStatus() (*seqpb.StatusReply, error) {
+func (svc *Service) localStatus() (*seqpb.StatusReply, error) {
 	var m state.Meta
 	var applied uint64
-	if err := o.group.Read(func(st *state.State) { m, applied = st.Meta.Clone(), st.Applied }); err != nil {
+	if err := svc.group.Read(func(st *state.State) { m, applied = st.Meta.Clone(), st.Applied }); err != nil {
 		return nil, err
 	}
-	rep := &seqpb.StatusReply{Cluster: o.cfg.Cluster, ClusterId: m.Genesis.ClusterID, MapVersion: m.Published.Map.Version}
-	set := &seqpb.SetStatus{Name: o.cfg.Set, RouteVersion: m.RouteVersion, Sections: uint32(len(m.Sections))}
-	set.Closed, set.Differ = m.Closed, o.group.Differ()
+	rep := &seqpb.StatusReply{Cluster: svc.cfg.Cluster, ClusterId: m.Genesis.ClusterID, MapVersion: m.Published.Map.Version}
+	set := &seqpb.SetStatus{Name: svc.cfg.Set, RouteVersion: m.RouteVersion, Sections: uint32(len(m.Sections))}
+	set.Closed, set.Differ = m.Closed, svc.group.Differ()
 	set.ClusterVersion, set.Founding = m.ClusterVersion(), m.Genesis.BootstrapID
-	set.PeakRate, set.Directory = o.group.Growth().PeakAt(time.Now()), m.Directory != nil
+	set.PeakRate, set.Directory = svc.group.Growth().PeakAt(time.Now()), m.Directory != nil
 	set.ClockMs = uint64(time.Now().UnixMilli())
 	set.Ranges = sets.Texts(sets.Live(m.Ranges, m.Spaces()), m.Spaces())
 	set.DroppedSpaces = terms.DroppedNames(m.Spaces())
 	if stored := m.Users.RedisDatabases; stored != nil {
 		set.RedisDatabases, set.RedisDatabasesStored = *stored, true
 	}
-	set.Stores = o.storeStatuses(&m, applied)
+	set.Stores = svc.storeStatuses(&m, applied)
 	for _, sp := range m.Spaces() {
 		if sp.Exact && !m.Switching(sp) && !sp.Dropped {
 			set.ExactSpaces = append(set.ExactSpaces, sp.Name)
@@ -92,7 +90,7 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 	if kept := m.Requests.Retention(time.Now()); kept < requestlog.RetentionMax {
 		set.ShortRequestWindowMs = uint64(kept.Milliseconds())
 	}
-	set.Allocs = o.leader.Allocs(&m)
+	set.Allocs = svc.leader.Allocs(&m)
 	for _, n := range m.Lost {
 		set.Lost = append(set.Lost, &seqpb.AllocStatus{Id: n.Node, Addr: n.Addr, State: "lost"})
 	}
@@ -101,20 +99,20 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 			set.Unowned++
 		}
 	}
-	set.Moving = uint32(o.leader.Moving())
-	epochs, oldest := o.leader.Unsettled()
+	set.Moving = uint32(svc.leader.Moving())
+	epochs, oldest := svc.leader.Unsettled()
 	set.UnsettledEpochs, set.UnsettledMs = uint32(epochs), uint64(oldest.Milliseconds())
-	o.addBackups(set)
-	set.StoredKeys, set.KeysCounted = o.cfg.StoredKeys()
+	svc.addBackups(set)
+	set.StoredKeys, set.KeysCounted = svc.cfg.StoredKeys()
 	var age time.Duration
-	set.SpaceKeys, age = o.cfg.SpaceKeys()
+	set.SpaceKeys, age = svc.cfg.SpaceKeys()
 	set.KeysAgeMs = uint64((age + time.Millisecond - 1).Milliseconds()) // Only a current count has the age 0.
 	rep.Sets = []*seqpb.SetStatus{set}
 	return rep, nil
 }
 
-func (o overview) addBackups(set *seqpb.SetStatus) {
-	k := o.cfg.Backups
+func (svc *Service) addBackups(set *seqpb.SetStatus) {
+	k := svc.cfg.Backups
 	if k.Every() == 0 {
 		return
 	}
@@ -125,25 +123,25 @@ func (o overview) addBackups(set *seqpb.SetStatus) {
 	}
 }
 
-func (o overview) report(m *state.Meta) *seqpb.NodeReport {
-	r := &seqpb.NodeReport{NextUsersVersion: o.cfg.Guard.NextVersion()}
-	disk := o.group.Speeds().Disk
+func (svc *Service) report(m *state.Meta) *seqpb.NodeReport {
+	r := &seqpb.NodeReport{NextUsersVersion: svc.cfg.Guard.NextVersion()}
+	disk := svc.group.Speeds().Disk
 	r.LogWriteUs, r.DiskSlow = uint64(disk.Typical.Microseconds()), disk.Slow
 	if disk.Stalled {
 		r.DiskStalledMs = uint64(disk.Pending.Milliseconds())
 	}
-	r.DiskFreeBytes, r.DiskReserveBytes = o.moves.Disk()
-	r.CertExpiryMs, r.CaExpiryMs = o.cfg.Certs.ExpiryMillis()
-	r.WaitsForBucket = o.leader.Waits()
-	r.CertRefused = o.cfg.Certs.Refused()
-	if ago, ok := o.leader.SinceRedirect(); ok {
+	r.DiskFreeBytes, r.DiskReserveBytes = svc.moves.Disk()
+	r.CertExpiryMs, r.CaExpiryMs = svc.cfg.Certs.ExpiryMillis()
+	r.WaitsForBucket = svc.leader.Waits()
+	r.CertRefused = svc.cfg.Certs.Refused()
+	if ago, ok := svc.leader.SinceRedirect(); ok {
 		r.RedirectedMsAgo = uint64(max(ago.Milliseconds(), 1))
 	}
-	r.BackupCovers, r.BackupOutdated = o.BackupCoverage()
-	if k := o.cfg.Backups; k.Every() > 0 {
+	r.BackupCovers, r.BackupOutdated = svc.BackupCoverage()
+	if k := svc.cfg.Backups; k.Every() > 0 {
 		made, failure := k.Newest()
 		if failure == "" {
-			failure = o.cfg.UploadFailure()
+			failure = svc.cfg.Uploads.Failure()
 		}
 		r.BackupEveryMs, r.BackupFailure = uint64(k.Every().Milliseconds()), failure
 		if !made.IsZero() {
@@ -151,37 +149,37 @@ func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 		}
 	}
 	var made time.Time
-	if r.UploadUrl, made = o.cfg.NewestUpload(); !made.IsZero() {
+	if r.UploadUrl, made = svc.cfg.Uploads.Newest(); !made.IsZero() {
 		r.UploadAgeMs = uint64(max(1, time.Since(made).Milliseconds()))
 	}
 	if m.Genesis.Sections != 0 {
-		r.SpaceUnmet = terms.UnmetSpaces(o.cfg.Spaces, m.Spaces())
+		r.SpaceUnmet = terms.UnmetSpaces(svc.cfg.Spaces, m.Spaces())
 	}
-	if o.cfg.Missing != nil {
-		r.DataMissing = o.cfg.Missing()
+	if svc.cfg.Missing != nil {
+		r.DataMissing = svc.cfg.Missing()
 	}
 	return r
 }
 
-func (o overview) storeStatuses(m *state.Meta, applied uint64) []*seqpb.StoreStatus {
-	leader := o.group.Status().Leader
-	leads := o.leader.Leading() != nil
-	roundTrips := o.group.Speeds().RoundTrips
+func (svc *Service) storeStatuses(m *state.Meta, applied uint64) []*seqpb.StoreStatus {
+	leader := svc.group.Status().Leader
+	leads := svc.leader.Leading() != nil
+	roundTrips := svc.group.Speeds().RoundTrips
 	var out []*seqpb.StoreStatus
-	for _, member := range o.group.Members() {
+	for _, member := range svc.group.Members() {
 		s := &seqpb.StoreStatus{
 			Id: member.ID, Addr: m.Stores[member.ID].RPCAddr, RaftAddr: member.RaftAddr,
-			Role: "follower", Voter: member.Voter, Generation: o.group.GenerationOf(member.ID),
+			Role: "follower", Voter: member.Voter, Generation: svc.group.GenerationOf(member.ID),
 		}
-		self := member.ID == o.cfg.Self.ID
+		self := member.ID == svc.cfg.Self.ID
 		switch {
 		case member.ID == leader:
 			s.Role = "leader"
-		case self && o.group.Joining(), !self && !s.Voter:
+		case self && svc.group.Joining(), !self && !s.Voter:
 			s.Role = "joining"
 		}
 		if self {
-			s.Applied, s.Version, s.Report = applied, buildinfo.Get().String(), o.report(m)
+			s.Applied, s.Version, s.Report = applied, buildinfo.Get().String(), svc.report(m)
 		} else if leads {
 			s.LastContactMs = uint64(member.Silent / time.Millisecond)
 			s.RoundTripUs = uint64(roundTrips[member.ID].Microseconds())
@@ -193,17 +191,17 @@ func (o overview) storeStatuses(m *state.Meta, applied uint64) []*seqpb.StoreSta
 
 // probe asks every other store for its status and fills in the list. It returns one error per
 // store.
-func (o overview) probe(ctx context.Context, stores []*seqpb.StoreStatus) (failed []error) {
-	ctx, cancel := context.WithTimeout(ctx, o.peerTimeout())
+func (svc *Service) probe(ctx context.Context, stores []*seqpb.StoreStatus) (failed []error) {
+	ctx, cancel := context.WithTimeout(ctx, svc.peerTimeout())
 	defer cancel()
 	failed = make([]error, len(stores))
 	var probes sync.WaitGroup
 	for i, s := range stores {
-		if s.Id == o.cfg.Self.ID {
+		if s.Id == svc.cfg.Self.ID {
 			continue
 		}
 		probes.Go(func() {
-			own, err := o.cfg.ownStatus(ctx, s.Addr, s.Id)
+			own, err := svc.cfg.ownStatus(ctx, s.Addr, s.Id)
 			s.Applied, s.Version, s.Report, failed[i] = own.GetApplied(), own.GetVersion(), own.GetReport(), err
 		})
 	}
@@ -229,16 +227,12 @@ func (c *Config) ownStatus(ctx context.Context, addr, id string) (*seqpb.StoreSt
 	if err != nil {
 		return nil, err
 	}
-	for _, set := range rep.Sets {
-		for _, s := range set.Stores {
-			switch {
-			case s.Id != id:
-			case s.Role == "joining":
-				return s, errJoining
-			default:
-				return s, nil
-			}
-		}
+	switch s := findStore(rep, id); {
+	case s == nil:
+		return nil, fmt.Errorf("store %s at %s does not list itself as a member: %w", id, addr, errJoining)
+	case s.Role == "joining":
+		return s, errJoining
+	default:
+		return s, nil
 	}
-	return nil, fmt.Errorf("store %s at %s does not list itself as a member: %w", id, addr, errJoining)
 }

@@ -16,24 +16,24 @@ import (
 )
 
 // UserAdd adds a user. If the request's Update field is set, it changes an existing user instead.
-func (d directory) UserAdd(ctx context.Context, q *seqpb.UserAddRequest) (rep *seqpb.UserChangeReply, err error) {
+func (svc *Service) UserAdd(ctx context.Context, q *seqpb.UserAddRequest) (rep *seqpb.UserChangeReply, err error) {
 	if q.Update != nil {
-		return d.userUpdate(ctx, q.Update)
+		return svc.userUpdate(ctx, q.Update)
 	}
 	rep = &seqpb.UserChangeReply{}
-	defer d.audit(ctx, "add user", q.User.GetName()+" as "+q.User.GetRole(), &rep.Refusal, &err)
+	defer svc.audit(ctx, "add user", q.User.GetName()+" as "+q.User.GetRole(), &rep.Refusal, &err)
 	user, err := userOf(q.User)
 	if err != nil {
 		return rep, status.Invalidf("%v", err)
 	}
-	return rep, d.changeUsers(ctx, rep, state.PutUser{User: user, Key: access.NewToken()}, func(u access.Users) (access.Users, error) { return u.Add(user, "any") })
+	return rep, svc.changeUsers(ctx, rep, state.PutUser{User: user, Key: access.NewToken()}, func(u access.Users) (access.Users, error) { return u.Add(user, "any") })
 }
 
 // UserRemove removes a user, which also ends the user's open streams.
-func (d directory) UserRemove(ctx context.Context, q *seqpb.UserRemoveRequest) (rep *seqpb.UserChangeReply, err error) {
+func (svc *Service) UserRemove(ctx context.Context, q *seqpb.UserRemoveRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
-	defer d.audit(ctx, "remove user", q.Name, &rep.Refusal, &err)
-	return rep, d.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
+	defer svc.audit(ctx, "remove user", q.Name, &rep.Refusal, &err)
+	return rep, svc.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
 		next, err := m.Users.RemoveWithOldToken(q.Name)
 		if err == nil && len(next.List) == 0 && q.Name != access.Anonymous {
 			return nil, fmt.Errorf("user %q is the last user, and without users everybody is served: add another administrator first; "+
@@ -48,10 +48,10 @@ func (d directory) UserRemove(ctx context.Context, q *seqpb.UserRemoveRequest) (
 
 // userUpdate changes a user in one Raft command. Removing and re-adding the user would briefly lock
 // them out.
-func (d directory) userUpdate(ctx context.Context, q *seqpb.UserUpdate) (rep *seqpb.UserChangeReply, err error) {
+func (svc *Service) userUpdate(ctx context.Context, q *seqpb.UserUpdate) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
-	defer d.audit(ctx, "update user", q.User.GetName()+": "+strings.Join(q.Fields, ", "), &rep.Refusal, &err)
-	return rep, d.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
+	defer svc.audit(ctx, "update user", q.User.GetName()+": "+strings.Join(q.Fields, ", "), &rep.Refusal, &err)
+	return rep, svc.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
 		if end := rotationEnd(q.Fields); end != nil {
 			var keep access.TokenHash
 			copy(keep[:], q.User.GetTokenHash())
@@ -67,10 +67,10 @@ func (d directory) userUpdate(ctx context.Context, q *seqpb.UserUpdate) (rep *se
 }
 
 // Logout ends a login ticket on all nodes.
-func (d directory) Logout(ctx context.Context, q *seqpb.LogoutRequest) (rep *seqpb.UserChangeReply, err error) {
+func (svc *Service) Logout(ctx context.Context, q *seqpb.LogoutRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
-	defer d.refused(&rep.Refusal, &err)
-	return rep, d.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
+	defer svc.refused(&rep.Refusal, &err)
+	return rep, svc.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
 		next := m.Users.LogOut(q.Ticket, time.Now())
 		if next.Version == m.Users.Version {
 			return nil, nil
@@ -126,8 +126,8 @@ func setFields(u *access.User, q *seqpb.UserUpdate) (err error) {
 
 // changeUsers commits a command only if a trial run on the current user list succeeds. This keeps
 // rejected changes out of the Raft log.
-func (d directory) changeUsers(ctx context.Context, rep *seqpb.UserChangeReply, c state.Command, tried func(access.Users) (access.Users, error)) error {
-	return d.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
+func (svc *Service) changeUsers(ctx context.Context, rep *seqpb.UserChangeReply, c state.Command, tried func(access.Users) (access.Users, error)) error {
+	return svc.decideUsers(ctx, rep, func(m *state.Meta) (state.Command, error) {
 		_, err := tried(m.Users)
 		return c, err
 	})
@@ -135,31 +135,31 @@ func (d directory) changeUsers(ctx context.Context, rep *seqpb.UserChangeReply, 
 
 // decideUsers commits the command that the callback derives from the current user list, and waits until
 // the nodes enforce the result. The command is nil if nothing needs to change.
-func (d directory) decideUsers(ctx context.Context, rep *seqpb.UserChangeReply, decide func(*state.Meta) (state.Command, error)) error {
-	if err := d.commitUsers(ctx, decide); err != nil {
+func (svc *Service) decideUsers(ctx context.Context, rep *seqpb.UserChangeReply, decide func(*state.Meta) (state.Command, error)) error {
+	if err := svc.commitUsers(ctx, decide); err != nil {
 		return err
 	}
 	var version uint64
-	if err := d.group.Read(func(st *state.State) { version = st.Users.Version }); err != nil {
+	if err := svc.group.Read(func(st *state.State) { version = st.Users.Version }); err != nil {
 		return err
 	}
-	rep.Unconfirmed = overview(d).awaitEnforced(ctx, version)
+	rep.Unconfirmed = svc.awaitEnforced(ctx, version)
 	return nil
 }
 
-func (d directory) commitUsers(ctx context.Context, decide func(*state.Meta) (state.Command, error)) error {
-	d.users.Lock()
-	defer d.users.Unlock()
-	if err := d.requireDirectoryLeader(); err != nil {
+func (svc *Service) commitUsers(ctx context.Context, decide func(*state.Meta) (state.Command, error)) error {
+	svc.users.Lock()
+	defer svc.users.Unlock()
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return err
 	}
-	leading, err := d.leading()
+	leading, err := svc.leading()
 	if err != nil {
 		return err
 	}
 	var c state.Command
 	var invalid error
-	if err := d.group.Read(func(st *state.State) { c, invalid = decide(&st.Meta) }); err != nil {
+	if err := svc.group.Read(func(st *state.State) { c, invalid = decide(&st.Meta) }); err != nil {
 		return err
 	}
 	if invalid != nil {
@@ -169,7 +169,7 @@ func (d directory) commitUsers(ctx context.Context, decide func(*state.Meta) (st
 		return ctx.Err()
 	}
 	// Ignore cancellation by the caller, so that the user list stays locked until the commit ends.
-	return d.commit(leading, c)
+	return svc.commit(leading, c)
 }
 
 func userOf(pb *seqpb.User) (access.User, error) {
@@ -183,13 +183,13 @@ func userOf(pb *seqpb.User) (access.User, error) {
 }
 
 // UserList returns all users with their roles and restrictions.
-func (d directory) UserList(context.Context, *seqpb.UserListRequest) (rep *seqpb.UserListReply, err error) {
+func (svc *Service) UserList(context.Context, *seqpb.UserListRequest) (rep *seqpb.UserListReply, err error) {
 	rep = &seqpb.UserListReply{}
-	defer d.refused(&rep.Refusal, &err)
-	if err := d.requireDirectoryLeader(); err != nil {
+	defer svc.refused(&rep.Refusal, &err)
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
-	return rep, d.group.Read(func(st *state.State) {
+	return rep, svc.group.Read(func(st *state.State) {
 		for _, u := range st.Meta.Users.List {
 			rep.Users = append(rep.Users, &seqpb.User{
 				Name: u.Name, Role: u.Role.String(), Space: u.Space, Prefix: u.Prefix, Rate: u.Rate, HasToken: u.Token != access.TokenHash{},
@@ -201,13 +201,13 @@ func (d directory) UserList(context.Context, *seqpb.UserListRequest) (rep *seqpb
 // CutoverBegin starts taking over counters from a Redis server (a cutover), or changes the
 // connection settings of a running cutover. The settings reach the nodes together with the user
 // list.
-func (d directory) CutoverBegin(ctx context.Context, q *seqpb.CutoverBeginRequest) (rep *seqpb.UserChangeReply, err error) {
+func (svc *Service) CutoverBegin(ctx context.Context, q *seqpb.CutoverBeginRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
 	pb := q.Cutover
 	if pb == nil {
 		pb = &seqpb.Cutover{}
 	}
-	defer d.audit(ctx, "begin cut-over", pb.Pattern+" from "+pb.Addr, &rep.Refusal, &err)
+	defer svc.audit(ctx, "begin cut-over", pb.Pattern+" from "+pb.Addr, &rep.Refusal, &err)
 	if !utf8.ValidString(pb.Id) || !utf8.ValidString(pb.Addr) {
 		return rep, status.Invalidf("a cutover's ID and address must be valid UTF-8")
 	}
@@ -215,30 +215,30 @@ func (d directory) CutoverBegin(ctx context.Context, q *seqpb.CutoverBeginReques
 		ID: pb.Id, Addr: pb.Addr, User: pb.User, Password: pb.Password, DB: pb.Db, TLS: pb.Tls, Pattern: pb.Pattern, Names: pb.Names, CA: pb.Ca,
 	}
 	var running *access.Cutover
-	if err := d.group.Read(func(st *state.State) { running = st.Users.Cutover }); err != nil {
+	if err := svc.group.Read(func(st *state.State) { running = st.Users.Cutover }); err != nil {
 		return rep, err
 	}
 	if running != nil && running.ID == c.ID && *running != c {
-		return rep, d.changeUsers(ctx, rep, state.BeginCutover{Cutover: c, Reconnect: true}, func(u access.Users) (access.Users, error) { return u.Reconnect(c) })
+		return rep, svc.changeUsers(ctx, rep, state.BeginCutover{Cutover: c, Reconnect: true}, func(u access.Users) (access.Users, error) { return u.Reconnect(c) })
 	}
-	return rep, d.changeUsers(ctx, rep, state.BeginCutover{Cutover: c, Key: access.NewToken()}, func(u access.Users) (access.Users, error) { return u.Begin(c, "any") })
+	return rep, svc.changeUsers(ctx, rep, state.BeginCutover{Cutover: c, Key: access.NewToken()}, func(u access.Users) (access.Users, error) { return u.Begin(c, "any") })
 }
 
 // CutoverEnd ends a cutover, after which the nodes no longer contact the Redis server.
-func (d directory) CutoverEnd(ctx context.Context, q *seqpb.CutoverEndRequest) (rep *seqpb.UserChangeReply, err error) {
+func (svc *Service) CutoverEnd(ctx context.Context, q *seqpb.CutoverEndRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
-	defer d.audit(ctx, "end cut-over", q.Id, &rep.Refusal, &err)
-	return rep, d.changeUsers(ctx, rep, state.EndCutover{ID: q.Id}, func(u access.Users) (access.Users, error) { return u.End(q.Id) })
+	defer svc.audit(ctx, "end cut-over", q.Id, &rep.Refusal, &err)
+	return rep, svc.changeUsers(ctx, rep, state.EndCutover{ID: q.Id}, func(u access.Users) (access.Users, error) { return u.End(q.Id) })
 }
 
 // CutoverGet returns the settings of the running Redis cutover, without the password.
-func (d directory) CutoverGet(context.Context, *seqpb.CutoverGetRequest) (rep *seqpb.CutoverGetReply, err error) {
+func (svc *Service) CutoverGet(context.Context, *seqpb.CutoverGetRequest) (rep *seqpb.CutoverGetReply, err error) {
 	rep = &seqpb.CutoverGetReply{}
-	defer d.refused(&rep.Refusal, &err)
-	if err := d.requireDirectoryLeader(); err != nil {
+	defer svc.refused(&rep.Refusal, &err)
+	if err := svc.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
-	return rep, d.group.Read(func(st *state.State) {
+	return rep, svc.group.Read(func(st *state.State) {
 		if c := st.Meta.Users.Cutover; c != nil {
 			rep.Cutover = &seqpb.Cutover{Id: c.ID, Addr: c.Addr, User: c.User, Db: c.DB, Tls: c.TLS, Pattern: c.Pattern, Names: c.Names, Ca: c.CA}
 		}

@@ -139,11 +139,9 @@ func (c *combiner) gather() []waitingBatch {
 			break
 		}
 		c.mu.Unlock()
-		timer := time.NewTimer(wait)
 		select {
 		case <-c.full:
-			timer.Stop()
-		case <-timer.C:
+		case <-time.After(wait):
 		}
 		c.mu.Lock()
 	}

@@ -3,6 +3,8 @@ package leader
 import (
 	"sync"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // While commits overlap, the next round is proposed before the previous one has been committed. A caller then
@@ -44,12 +46,7 @@ func (c *combiner) awaitTurn(overlap bool) {
 	stagger := c.fastest * staggerPercent / 100
 	c.mu.Unlock()
 	if wait := stagger - time.Since(c.newest.began); wait > 0 {
-		timer := time.NewTimer(wait)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-c.newest.answered:
-		}
+		notify.PauseUnless(c.newest.answered, wait)
 	}
 }
 

@@ -68,7 +68,7 @@ type Config struct {
 // Duty is a background task that runs while this node is the leader. It must return when ctx ends.
 type Duty func(ctx context.Context, log *zap.Logger)
 
-// BootstrapID returns the bootstrap commands for a Set that has no state yet.
+// Bootstrap returns the bootstrap commands for a Set that has no state yet.
 type Bootstrap func(ctx context.Context, log *zap.Logger) ([]state.Command, error)
 
 // Leader decides which AllocSvr owns each section. Every store has a Leader, but it acts only while
@@ -196,7 +196,7 @@ func (l *Leader) Address() string {
 	return ""
 }
 
-// BootstrapID returns the bootstrap ID of this store's Set. Any store can serve the call, but only the
+// Founding returns the bootstrap ID of this store's Set. Any store can serve the call, but only the
 // leader includes the member list.
 func (l *Store) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
 	rep := &seqpb.FoundingReply{Node: l.cfg.Self.ID, RaftAddr: l.cfg.Self.RaftAddr, HasLog: len(l.group.Members()) > 0}
@@ -268,16 +268,7 @@ func (l *Leader) Decree(ctx context.Context, c state.Command) (rep state.Reply, 
 }
 
 // CheckCluster refuses a request that is meant for another cluster.
-func (l *Leader) CheckCluster(id string) *seqpb.Refusal {
-	var own string
-	if err := l.group.Read(func(st *state.State) { own = st.Meta.Genesis.ClusterID }); err != nil {
-		return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%v", err)
-	}
-	if id != own {
-		return status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "this cluster has id %s, not %q", own, id)
-	}
-	return nil
-}
+func (l *Leader) CheckCluster(id string) *seqpb.Refusal { return l.checkCaller(id, "") }
 
 // CheckFile compares the node's configuration file with the Set's replicated settings. A different
 // lease duration only causes a warning, because it can be changed at runtime.
@@ -315,17 +306,17 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 	return nil
 }
 
-// checkCaller rejects an AllocSvr that has a different cluster ID or bootstrap ID.
-func (l *Store) checkCaller(clusterID, bootstrapID string) *seqpb.Refusal {
-	if r := l.CheckCluster(clusterID); r != nil || bootstrapID == "" {
-		return r
-	}
-	var own string
-	if err := l.group.Read(func(st *state.State) { own = st.Meta.Genesis.BootstrapID }); err != nil {
+// checkCaller rejects a caller that has a different cluster ID, or that names a different bootstrap ID.
+func (l *Leader) checkCaller(clusterID, bootstrapID string) *seqpb.Refusal {
+	var own state.Genesis
+	err := l.group.Read(func(st *state.State) { own = st.Genesis })
+	switch {
+	case err != nil:
 		return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%v", err)
-	}
-	if own != "" && bootstrapID != own {
-		return status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, "%s", l.bootstrapMismatch(own, bootstrapID))
+	case clusterID != own.ClusterID:
+		return status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "this cluster has id %s, not %q", own.ClusterID, clusterID)
+	case bootstrapID != "" && own.BootstrapID != "" && bootstrapID != own.BootstrapID:
+		return status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, "%s", l.bootstrapMismatch(own.BootstrapID, bootstrapID))
 	}
 	return nil
 }

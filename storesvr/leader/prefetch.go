@@ -6,7 +6,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -76,16 +75,10 @@ func (t settler) tellOwner(id terms.SessionID, keys []terms.Key) bool {
 	if st == nil {
 		return false
 	}
-	refs := make([]*seqpb.KeyRef, len(keys))
-	for i, k := range keys {
-		refs[i] = status.KeyRef(k)
-	}
-	late := time.NewTimer(streamWait)
-	defer late.Stop()
 	select {
-	case st.held <- refs:
+	case st.held <- status.KeyRefs(keys):
 		return true
-	case <-late.C:
+	case <-time.After(streamWait):
 	case <-t.ctx.Done():
 	}
 	return false

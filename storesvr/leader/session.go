@@ -173,15 +173,13 @@ func (l *Store) receive(s seqpb.Store_SessionServer) received {
 }
 
 func (l *Store) awaitHello(ctx context.Context, hello <-chan received) received {
-	t := time.NewTimer(helloTimeout)
-	defer t.Stop()
 	select {
 	case r := <-hello:
 		if r.err == nil && r.msg.GetHello() == nil {
 			r.err = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "a session begins with a hello")
 		}
 		return r
-	case <-t.C:
+	case <-time.After(helloTimeout):
 		return received{err: status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "no hello within %v", helloTimeout)}
 	case <-ctx.Done():
 		return received{err: ctx.Err()}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -185,16 +186,14 @@ func (t *term) run() {
 	for _, duty := range t.duties {
 		t.wg.Go(func() { duty(t.ctx, t.log) })
 	}
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
 	for t.ctx.Err() == nil {
 		changed := t.l.changed.Wait()
-		timer.Reset(t.step())
+		next := t.step()
 		select {
 		case <-t.ctx.Done():
 		case <-changed:
 		case <-t.wake:
-		case <-timer.C:
+		case <-time.After(next):
 		}
 	}
 }
@@ -303,26 +302,18 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 
 // The caller must hold t.mu.
 func (t *term) situation(m *state.Meta, now time.Duration) *situation {
-	reaches := make(map[terms.SessionID]reach, len(t.streams))
+	attached, reaches := map[terms.SessionID]bool{}, map[terms.SessionID]reach{}
 	for id, st := range t.streams {
-		reaches[id] = st.reach
+		attached[id], reaches[id] = true, st.reach
 	}
 	return &situation{
 		reach: reaches,
-		now:   now, meta: m, attached: t.attached(), loads: t.loads, moves: t.moves, movedAt: t.movedAt, movedLoad: t.movedLoad,
+		now:   now, meta: m, attached: attached, loads: t.loads, moves: t.moves, movedAt: t.movedAt, movedLoad: t.movedLoad,
 		silent:  func(id terms.SessionID) bool { return t.liveness.silent(id, now) },
 		holdOff: func(node string) bool { return t.flaps.HoldOff(node, now) },
 		limits:  t.l.cfg.Placement, callersWait: t.l.throttle.Busy(),
 		releasing: now < t.releaseUntil, returnBy: t.returnBy,
 	}
-}
-
-func (t *term) attached() map[terms.SessionID]bool {
-	out := make(map[terms.SessionID]bool, len(t.streams))
-	for id := range t.streams {
-		out[id] = true
-	}
-	return out
 }
 
 func (t *term) carryOut(d *decision) error {
@@ -348,7 +339,8 @@ func (t *term) carryOut(d *decision) error {
 		}
 	}
 	for _, v := range d.leave {
-		node := t.nodeOf(v.Session)
+		var node string
+		_ = t.l.group.Read(func(st *state.State) { node = nodeOf(&st.Meta, v.Session) }) // After a failure, the proposal fails too.
 		rep, err := t.l.group.Propose(t.ctx, v)
 		if err != nil {
 			return err
@@ -380,15 +372,6 @@ func (t *term) carryOut(d *decision) error {
 		t.log.Info("sections assigned", zap.Int("sections", len(rep.Applied)))
 	}
 	return nil
-}
-
-func (t *term) nodeOf(id terms.SessionID) (node string) {
-	_ = t.l.group.Read(func(st *state.State) {
-		if s := st.Meta.Sessions[id]; s != nil {
-			node = s.Node
-		}
-	})
-	return node
 }
 
 // endStreams closes the streams of sessions that no longer exist, for example because closing the
@@ -424,11 +407,7 @@ func (t *term) endSession(id terms.SessionID, last *seqpb.SessionDown) {
 	delete(t.restarts, id)
 	t.book.Forget(id)
 	t.liveness.forget(id)
-	for s := range t.doomed {
-		if s.ID == id {
-			delete(t.doomed, s)
-		}
-	}
+	maps.DeleteFunc(t.doomed, func(s lease.Session, _ bool) bool { return s.ID == id })
 	t.mu.Unlock()
 	if st != nil {
 		st.finish(last)

@@ -2,6 +2,7 @@ package moves
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -38,17 +39,8 @@ type chunkCopy struct {
 	checksum uint64
 }
 
-// DifferError reports that the source and the target have different records for a frozen range.
-type DifferError struct {
-	Range                  sets.Range
-	Source, Target         uint64
-	SourceKeys, TargetKeys int
-}
-
-func (e *DifferError) Error() string {
-	return fmt.Sprintf("range %s: the source has %d keys with checksum %016x, the target %d with %016x: nothing was moved; verify both sets' stores",
-		e.Range, e.SourceKeys, e.Source, e.TargetKeys, e.Target)
-}
+// errDiffers ends the error for a frozen range in which the source and the target have different records.
+var errDiffers = errors.New("nothing was moved; verify both sets' stores")
 
 // copySlice reads the next chunk to migrate: about the given number of records from the start of a
 // key range. If it stops among keys with the same hash, the final sync copies the rest of them.
@@ -187,7 +179,7 @@ func (v *mover) syncAndCompare(s *chunkCopy) error {
 	}
 	s.keys, s.checksum = uint64(len(now.records)), codec.Digest(now.records)
 	if keys != s.keys || checksum != s.checksum {
-		return &DifferError{Range: s.r, Source: s.checksum, Target: checksum, SourceKeys: len(now.records), TargetKeys: int(keys)}
+		return fmt.Errorf("range %s: the source has %d keys with checksum %016x, the target %d with %016x: %w", s.r, s.keys, s.checksum, keys, checksum, errDiffers)
 	}
 	return nil
 }

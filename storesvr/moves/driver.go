@@ -182,8 +182,7 @@ func (v *mover) count(ctx context.Context) {
 // shutdown.
 func (v *mover) pause(d time.Duration) bool {
 	before, _ := v.move()
-	t := time.NewTimer(d)
-	defer t.Stop()
+	over := time.After(d)
 	for {
 		changed := v.svc.changed.Wait()
 		if m, _ := v.move(); m.State != before.State {
@@ -192,7 +191,7 @@ func (v *mover) pause(d time.Duration) bool {
 		select {
 		case <-v.ctx.Done():
 			return false
-		case <-t.C:
+		case <-over:
 			return true
 		case <-changed:
 		}
@@ -442,5 +441,5 @@ func isPermanent(err error) bool {
 	if refused, ok := errors.AsType[*refusedError](err); ok {
 		return slices.Contains([]state.Refusal{state.RefusedThawed, state.RefusedRange, state.RefusedInvalid, state.RefusedOldPart}, refused.refusal)
 	}
-	return errors.As(err, new(*DifferError))
+	return errors.Is(err, errDiffers)
 }

@@ -17,7 +17,7 @@ func TestMigrationIsAbortedOnlyByPermanentErrors(t *testing.T) {
 		{refused(state.RefusedThawed), true},
 		{refused(state.RefusedOldPart), true},
 		{refused(state.RefusedSealed), false},
-		{&DifferError{}, true},
+		{errDiffers, true},
 		{errors.New("set \"s2\" refused Import: thawed"), false},
 	} {
 		for _, err := range []error{tt.err, fmt.Errorf("part 3: %w", tt.err)} {

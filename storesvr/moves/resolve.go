@@ -42,8 +42,6 @@ type pendingChunk struct {
 // or abort. A new leader restarts the timers.
 func (d *driver) resolveParts() {
 	due := map[partID]time.Time{}
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
 	for d.ctx.Err() == nil {
 		changed := d.svc.changed.Wait()
 		next := time.Hour
@@ -61,11 +59,10 @@ func (d *driver) resolveParts() {
 			next = min(next, max(time.Until(at), stepMin))
 		}
 		due = still
-		timer.Reset(next)
 		select {
 		case <-d.ctx.Done():
 		case <-changed:
-		case <-timer.C:
+		case <-time.After(next):
 		}
 	}
 }

@@ -215,9 +215,8 @@ func (svc *Service) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*
 		}
 		if err := svc.group.Read(func(st *state.State) {
 			partState(&st.Meta, sets.MoveID(q.Move), rep)
-			rep.Unserved = q.Move == 0 && len(st.Meta.Sessions) == 0
-			rep.Closed = q.Move == 0 && st.Meta.Closed != ""
 			if q.Move == 0 {
+				rep.Unserved, rep.Closed = len(st.Meta.Sessions) == 0, st.Meta.Closed != ""
 				rep.UnusedKeys = &seqpb.UnusedKeys{}
 				rep.UnusedKeys.Untouched, rep.UnusedKeys.ExemptSpaces = reportUnusedKeys(&st.Meta)
 			}

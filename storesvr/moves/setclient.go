@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
@@ -143,37 +144,24 @@ func (c *client) askLeader(ctx context.Context, set string, addrs []string) (*se
 	return rep, nil
 }
 
-// askStores concurrently requests the versions and free disk space of each store of a Set. It
-// returns the replies of the stores that respond.
-func (c *client) askStores(ctx context.Context, set string) (out []*seqpb.PartStateReply) {
-	addrs := c.Addresses(set)
-	q := &seqpb.PartStateRequest{ClusterId: c.clusterID(), Set: set, Local: true}
-	replies := make(chan *seqpb.PartStateReply, len(addrs))
-	for _, addr := range addrs {
-		go func() { replies <- c.askStore(ctx, addr, q) }()
-	}
-	for range addrs {
-		if rep := <-replies; rep != nil {
-			out = append(out, rep)
-		}
-	}
-	return out
-}
-
-// askStore queries one store. It returns nil if the store is unreachable or does not belong to the
-// Set.
-func (c *client) askStore(ctx context.Context, addr string, q *seqpb.PartStateRequest) *seqpb.PartStateReply {
-	to, err := c.others.To(addr)
-	if err != nil {
-		return nil
-	}
+// askStores concurrently requests the free disk space of each store of a Set. It returns the replies of the
+// stores that respond, and belong to the Set.
+func (c *client) askStores(ctx context.Context, set string) []*seqpb.PartStateReply {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	rep, err := to.PartState(ctx, q)
-	if err != nil || rep.Refusal != nil {
-		return nil
+	addrs := c.Addresses(set)
+	q := &seqpb.PartStateRequest{ClusterId: c.clusterID(), Set: set, Local: true}
+	replies := make([]*seqpb.PartStateReply, len(addrs))
+	var asked sync.WaitGroup
+	for i, addr := range addrs {
+		asked.Go(func() {
+			if to, err := c.others.To(addr); err == nil {
+				replies[i], _ = to.PartState(ctx, q)
+			}
+		})
 	}
-	return rep
+	asked.Wait()
+	return slices.DeleteFunc(replies, func(rep *seqpb.PartStateReply) bool { return rep == nil || rep.Refusal != nil })
 }
 
 // countRanges counts a Set's keys in the given ranges. On an error it returns the count so far.

@@ -51,7 +51,7 @@ func (svc *Service) Start(ctx context.Context, q *seqpb.SetMoveRequest) (*seqpb.
 	if refused && !q.DryRun {
 		return nil, status.Invalidf("%s", warning)
 	}
-	total, err := svc.checkMove(ctx, q, plan, from, to)
+	total, err := svc.checkMove(ctx, q, plan, to)
 	if err != nil {
 		return nil, err
 	}
@@ -132,23 +132,14 @@ func (svc *Service) CheckOtherSets(ctx context.Context, version uint32) error {
 	return nil
 }
 
-// checkMove verifies that a migration between two open Sets can start. The target's
-// reachable stores must support the migration protocol and have enough disk space for the keys. Counting the
-// keys stops after moveCountMax, except in a dry run. With MaxKeys, it is left to the caller.
-func (svc *Service) checkMove(
-	ctx context.Context, q *seqpb.SetMoveRequest, plan []sets.Range, from, to *seqpb.PartStateReply,
-) (keys uint64, err error) {
-	stores := append(svc.askStores(ctx, q.To), to)
-	want := max(from.Version, state.MovesVersion)
-	for _, s := range stores {
-		if s.Version < want {
-			return 0, status.Invalidf("store %s of set %q uses migration protocol %d, this one needs %d: upgrade it first", s.Store, q.To, s.Version, want)
-		}
-	}
+// checkMove verifies that a migration between two open Sets can start. The target's reachable stores must have
+// enough disk space for the keys. Counting the keys stops after moveCountMax,
+// except in a dry run. With MaxKeys, it is left to the caller.
+func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan []sets.Range, to *seqpb.PartStateReply) (keys uint64, err error) {
 	if to.Unserved {
 		return 0, status.Invalidf("set %q has no AllocSvr to serve the migrated keys: start one (allocsvr --config allocsvr.yaml)", q.To)
 	}
-	disks := disksOf(q.To, stores)
+	disks := disksOf(q.To, append(svc.askStores(ctx, q.To), to))
 	roomKnown := slices.ContainsFunc(disks, func(d diskroom.Disk) bool { return d.Free > 0 })
 	if q.MaxKeys > 0 || !q.DryRun && !roomKnown {
 		return 0, nil

@@ -111,8 +111,7 @@ func (c *comparison) drop() {
 }
 
 func (c *comparison) run() {
-	t := time.NewTicker(compareEvery)
-	defer t.Stop()
+	tick := time.Tick(compareEvery)
 	defer func() {
 		c.ended.Store(true)
 		c.drop()
@@ -121,7 +120,7 @@ func (c *comparison) run() {
 		select {
 		case p := <-c.pages:
 			c.compare(p)
-		case <-t.C:
+		case <-tick:
 			c.propose()
 		case <-c.leaving:
 			return
@@ -179,11 +178,7 @@ func (c *comparison) compare(p page) {
 func (c *comparison) sum(p *page) (sum uint64, next terms.Key, done bool, err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			var is bool
-			if err, is = r.(error); !is {
-				err = fmt.Errorf("%v", r)
-			}
-			sum, next = 0, p.after
+			sum, next, err = 0, p.after, errorOf(r)
 		}
 	}()
 	defer p.cut.Close()

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/changefeed"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
@@ -110,12 +111,17 @@ func (f *fsm) failOnPanic(err *error) {
 	if r == nil {
 		return
 	}
-	cause, ok := r.(error)
-	if !ok {
-		cause = fmt.Errorf("%v", r)
-	}
+	cause := errorOf(r)
 	f.log.Error("state machine panicked", zap.Error(cause), zap.ByteString("stack", debug.Stack()))
 	*err = f.failed(cause)
+}
+
+// errorOf converts the value of a panic.
+func errorOf(recovered any) error {
+	if err, ok := recovered.(error); ok {
+		return err
+	}
+	return fmt.Errorf("%v", recovered)
 }
 
 // failed marks the node as failed, so that it applies no more entries. The caller must not
@@ -334,7 +340,7 @@ func (s *fsmSnapshot) Release() { s.view.Close() }
 func (f *fsm) Restore(r io.ReadCloser) (err error) {
 	defer f.failOnPanic(&err)
 	err = f.restore(r)
-	past := errors.As(err, new(*alreadyAppliedError))
+	past := errors.Is(err, errAlreadyApplied)
 	if past {
 		err = nil
 	}
@@ -368,8 +374,8 @@ func (f *fsm) restore(r io.Reader) error {
 	}
 	// Reading the snapshot can take long, so it runs without the lock to let readers proceed.
 	sum, swap, err := f.keys.Stage(r, func(applied uint64, meta *state.Meta) error {
-		if own := f.appliedIndex(); applied <= own {
-			return &alreadyAppliedError{snapshot: applied, applied: own}
+		if applied <= f.appliedIndex() {
+			return errAlreadyApplied
 		}
 		return f.checkGenesis("the snapshot", &meta.Genesis)
 	})
@@ -429,11 +435,7 @@ func (f *fsm) saveBootstrapID(g *state.Genesis) error {
 	return f.identity.SaveIdentity(func(id *disk.Identity) { id.ClusterID, id.BootstrapID = g.ClusterID, g.BootstrapID })
 }
 
-type alreadyAppliedError struct{ snapshot, applied uint64 }
-
-func (e *alreadyAppliedError) Error() string {
-	return fmt.Sprintf("the snapshot is at entry %d, and %d is applied already", e.snapshot, e.applied)
-}
+var errAlreadyApplied = errors.New("the state is as new as the snapshot")
 
 func (f *fsm) appliedIndex() uint64 {
 	f.mu.RLock()
@@ -479,10 +481,8 @@ type stoppable struct {
 }
 
 func (s stoppable) Write(p []byte) (int, error) {
-	select {
-	case <-s.closing:
+	if notify.Closed(s.closing) {
 		return 0, ErrStopping
-	default:
-		return s.Writer.Write(p)
 	}
+	return s.Writer.Write(p)
 }

@@ -152,14 +152,6 @@ func (h *host) bootstrapBlockers() []string {
 	return slices.Sorted(maps.Values(h.existingMembers))
 }
 
-// RewoundError reports that the node is a stale replica, started from an old copy of its directory.
-type RewoundError struct{ Peer string }
-
-func (e *RewoundError) Error() string {
-	return fmt.Sprintf("this node is a stale replica, as %s has seen a newer generation: start the node again, and it "+
-		"catches up from a leader before it votes", e.Peer)
-}
-
 // demoteStaleReplica stops the node from voting until it has caught up. It is called when a peer's
 // handshake shows that this node's data directory is out of date.
 func (h *host) demoteStaleReplica(peer string, seen disk.Mark) error {
@@ -174,7 +166,8 @@ func (h *host) demoteStaleReplica(peer string, seen disk.Mark) error {
 	h.newcomer.Begin()
 	h.log.Warn("this node is a stale replica: it does not vote until a leader has brought it up to date", zap.String("known to", peer))
 	if h.raft.State() == raft.Leader {
-		err = &RewoundError{Peer: peer}
+		err = fmt.Errorf("this node is a stale replica, as %s has seen a newer generation: start the node again, and it "+
+			"catches up from a leader before it votes", peer)
 		h.fail(err)
 	}
 	return err

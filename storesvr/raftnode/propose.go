@@ -139,10 +139,8 @@ func (c *calls) await(ctx context.Context, call func() error) error {
 
 // pause sleeps for d. It returns false early if the node stops or fails.
 func (c *calls) pause(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return true
 	case <-c.leaving:
 	case <-c.failure.Done():

@@ -130,11 +130,7 @@ func (g *Group) commitIndex() uint64 {
 func newRaft(conf *raft.Config, f raft.FSM, logs raft.LogStore, stable raft.StableStore, snaps raft.SnapshotStore, tr raft.Transport) (r *raft.Raft, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			cause, ok := p.(error)
-			if !ok {
-				cause = fmt.Errorf("%v", p)
-			}
-			err = fmt.Errorf("start raft: %w", cause)
+			err = fmt.Errorf("start raft: %w", errorOf(p))
 		}
 	}()
 	return raft.NewRaft(conf, f, logs, stable, snaps, tr)

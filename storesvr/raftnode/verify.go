@@ -66,8 +66,7 @@ func (c *calls) newCheck(term uint64) (confirmed func() bool) {
 
 // awaitAcks waits for up to one heartbeat interval until confirmed returns true.
 func (c *calls) awaitAcks(ctx context.Context, confirmed func() bool) bool {
-	timeout := time.NewTimer(c.cfg.Timeout / 10)
-	defer timeout.Stop()
+	timeout := time.After(c.cfg.Timeout / 10)
 	for {
 		changed := c.acks.Changed()
 		if confirmed() {
@@ -75,7 +74,7 @@ func (c *calls) awaitAcks(ctx context.Context, confirmed func() bool) bool {
 		}
 		select {
 		case <-changed:
-		case <-timeout.C:
+		case <-timeout:
 			return false
 		case <-ctx.Done():
 			return false

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -59,9 +60,7 @@ func (g *Group) enableWAL() {
 			return
 		}
 		g.log.Warn("the disk has no room for raft.wal, so writes are slower until you free some space", zap.Error(err))
-		select {
-		case <-time.After(pause):
-		case <-g.leaving:
+		if !notify.PauseUnless(g.leaving, pause) {
 			return
 		}
 	}

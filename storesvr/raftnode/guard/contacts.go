@@ -90,8 +90,7 @@ func (c *Contacts) Since(id raft.ServerID) time.Duration {
 // returns true if the caller should retry, and false on shutdown or if there was nothing to wait
 // for.
 func (c *Contacts) await(id raft.ServerID, until <-chan struct{}) bool {
-	late := time.NewTimer(silentPeerWait)
-	defer late.Stop()
+	late := time.After(silentPeerWait)
 	for waited := false; ; waited = true {
 		news := c.changed.Wait()
 		if c.Since(id) == 0 {
@@ -99,7 +98,7 @@ func (c *Contacts) await(id raft.ServerID, until <-chan struct{}) bool {
 		}
 		select {
 		case <-news:
-		case <-late.C:
+		case <-late:
 			return true
 		case <-until:
 			return false

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/hashicorp/raft"
@@ -11,12 +12,7 @@ import (
 // elections would take years.
 const maxTermJump = 1 << 24
 
-// TermError reports a request with an implausibly high term.
-type TermError struct{ Term, Own uint64 }
-
-func (e *TermError) Error() string {
-	return fmt.Sprintf("request term %d is implausibly far ahead of this node's term %d", e.Term, e.Own)
-}
+var errImplausibleTerm = errors.New("implausibly far ahead")
 
 func checkTerm(request any, own uint64) error {
 	var term uint64
@@ -31,7 +27,7 @@ func checkTerm(request any, own uint64) error {
 		term = q.Term
 	}
 	if term > own && term-own > maxTermJump {
-		return &TermError{Term: term, Own: own}
+		return fmt.Errorf("request term %d is %w of this node's term %d", term, errImplausibleTerm, own)
 	}
 	return nil
 }

@@ -88,8 +88,7 @@ func TestRecoveringNodeDoesNotVoteUntilCaughtUp(t *testing.T) {
 			t.Fatal("not joined")
 		}
 		expect("a candidate, now", nil, &raft.RequestVoteRequest{Term: 8, LastLogIndex: 9, LastLogTerm: 7})
-		var te *TermError
-		if err := ask(&raft.RequestVoteRequest{Term: math.MaxUint64, LastLogIndex: 9, LastLogTerm: 7}); !errors.As(err, &te) {
+		if err := ask(&raft.RequestVoteRequest{Term: math.MaxUint64, LastLogIndex: 9, LastLogTerm: 7}); !errors.Is(err, errImplausibleTerm) {
 			t.Errorf("a candidate of the highest term: %v", err)
 		}
 		n.Begin()
@@ -106,8 +105,7 @@ func TestImplausiblyHighTermIsRejected(t *testing.T) {
 		func(n uint64) any { return &raft.RequestPreVoteRequest{Term: n} },
 		func(n uint64) any { return &raft.InstallSnapshotRequest{Term: n} },
 	} {
-		var te *TermError
-		if err := checkTerm(q(^uint64(0)), own); !errors.As(err, &te) {
+		if err := checkTerm(q(^uint64(0)), own); !errors.Is(err, errImplausibleTerm) {
 			t.Errorf("%T of the highest term: %v", q(0), err)
 		}
 		for _, term := range []uint64{0, own, own + 1_000_000} {

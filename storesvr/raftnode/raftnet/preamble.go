@@ -67,24 +67,6 @@ type Preamble struct {
 	Refused string `json:"refused,omitempty"`
 }
 
-// PreambleError reports why a connection between StoreSvrs was rejected.
-type PreambleError struct {
-	// Peer is the other end's address.
-	Peer   string
-	Reason string
-	Err    error
-}
-
-func (e *PreambleError) Error() string {
-	s := fmt.Sprintf("raft connection with %s refused: %s", e.Peer, e.Reason)
-	if e.Err != nil {
-		s += ": " + e.Err.Error()
-	}
-	return s
-}
-
-func (e *PreambleError) Unwrap() error { return e.Err }
-
 func (p *Preamble) encode() ([]byte, error) {
 	text, err := json.Marshal(p)
 	if err != nil {

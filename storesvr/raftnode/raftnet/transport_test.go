@@ -87,8 +87,7 @@ func TestHandshakeRejectsMismatchedPeerWithReason(t *testing.T) {
 	} {
 		c.from.want(c.want)
 		_, err := c.from.Dial(b.advertised, time.Second)
-		var pe *PreambleError
-		if !errors.As(err, &pe) || !strings.Contains(err.Error(), c.says) {
+		if err == nil || !strings.Contains(err.Error(), "handshake failed") || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
