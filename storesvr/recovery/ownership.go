@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/seqsvr/seqsvr/internal/brief"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -72,23 +73,33 @@ func LastMigration(m *state.Meta) sets.MoveID {
 
 var errStaleDirectory = errors.New("the first Set has an older Set map")
 
-// silentError reports that a Set which must say who owns the keys has no leader.
-type silentError struct{ set string }
+// SilentError reports that Sets which must say who owns the keys have no leader.
+type SilentError struct{ sets []string }
 
-func (e *silentError) Error() string { return "no leader of Set " + e.set + " answers" }
+func (e *SilentError) Error() string { return "no leader of Set " + brief.Names(e.sets) + " answers" }
 
 // Reconcile compares a Set's data with the present state of the other Sets. It returns nil if they show no migration
-// that the data has missed. The first Set does not wait for the lost Sets, which serve nothing until they are recovered too.
+// that the data has missed.
+//
+// No data can show that it has missed nothing, and a Set that does not answer may serve keys that the data claims. So a
+// further Set needs the directory's answer, and the first Set needs that of every other Set. It does not wait for the lost
+// Sets, which serve nothing until they are recovered too.
 func Reconcile(own *state.Meta, survivors []*state.Meta, lost []string) (*Ownership, error) {
 	if own.Directory == nil {
 		return followDirectory(own, survivors)
+	}
+	current := newestMap(own, survivors)
+	silent := slices.DeleteFunc(slices.Concat(current.Map.Sets, sealedTargets(survivors)), func(set string) bool {
+		return set == own.Genesis.Set || answers(survivors, set) || slices.Contains(lost, set)
+	})
+	if slices.Sort(silent); len(silent) > 0 {
+		return nil, &SilentError{slices.Compact(silent)}
 	}
 	missed := func(s *state.Meta) bool {
 		newerMap := s.Published.Map.Version > own.Published.Map.Version
 		laterMigration := newerMap && LastMigration(s) > LastMigration(own)
 		return laterMigration || Migrating(s) || !assigns(own.Published, s.Genesis.Set, s.Ranges)
 	}
-	current := newestMap(own, survivors)
 	// A Set that took no part in a migration has no record of it, but has its map. The first Set is not
 	// compared, because it also gains the spaces that are added.
 	reassigned := func(set string) bool {
@@ -97,11 +108,6 @@ func Reconcile(own *state.Meta, survivors []*state.Meta, lost []string) (*Owners
 	mapsDiffer := slices.ContainsFunc(slices.Concat(own.Published.Map.Sets, current.Map.Sets), reassigned)
 	if !Migrating(own) && !mapsDiffer && !slices.ContainsFunc(survivors, missed) {
 		return nil, nil
-	}
-	for _, name := range slices.Concat(current.Map.Sets, sealedTargets(survivors)) {
-		if name != own.Genesis.Set && !answers(survivors, name) && !slices.Contains(lost, name) {
-			return nil, &silentError{name}
-		}
 	}
 	o := &Ownership{Meta: withMap(own, current), Pending: map[string][]state.Command{}}
 	if len(o.Meta.Spaces()) < len(own.Spaces()) {
@@ -136,18 +142,14 @@ func openDirectory(survivors []*state.Meta) *state.Meta {
 // directory repeats an undecided chunk, and the Set confirms a committed one (see confirmForgotten in package moves).
 func followDirectory(own *state.Meta, survivors []*state.Meta) (*Ownership, error) {
 	set, first := own.Genesis.Set, openDirectory(survivors)
-	// Further chunks may have followed the one in a record.
-	hasChunks := len(own.In)+len(own.Out) > 0
 	if first == nil {
-		if hasChunks || !assigns(newestMap(own, survivors), set, own.Ranges) {
-			return nil, &silentError{own.Published.Home}
-		}
-		return nil, nil
+		return nil, &SilentError{[]string{own.Published.Home}}
 	}
 	if own.Published.Map.Version > first.Published.Map.Version {
 		return nil, errStaleDirectory
 	}
-	if !hasChunks && LastMigration(first) <= LastMigration(own) && assigns(first.Published, set, own.Ranges) {
+	// Further chunks may have followed the one in a record.
+	if len(own.In)+len(own.Out) == 0 && LastMigration(first) <= LastMigration(own) && assigns(first.Published, set, own.Ranges) {
 		return nil, nil
 	}
 	for space := range ownedBy(own) {

@@ -76,13 +76,15 @@ func TestReconcileWaitsForASilentSetThatMayHaveReceivedKeys(t *testing.T) {
 	}{
 		"a bystander's map shows it": {metaOf(t, "s1", 3, "s1"), []*state.Meta{metaOf(t, "s2", 6, "s3")}, "s3"},
 		"after an earlier recovery":  {metaOf(t, "s1", 2*versionJump, "s1"), []*state.Meta{metaOf(t, "s2", 6, "s3")}, "s3"},
+		"nothing shows a migration":  {metaOf(t, "s1", 3, "s3"), []*state.Meta{metaOf(t, "s2", 6, "s3")}, "s3"},
+		"no Set answers":             {metaOf(t, "s1", 3, "s1"), nil, "s2, s3"},
 		"only a chunk names it":      {metaOf(t, "s1", 3, "s2"), []*state.Meta{sealed, metaOf(t, "s3", 3, "s2")}, "s4"},
 	} {
 		if _, err := Reconcile(c.own, c.survivors, nil); err == nil || !strings.Contains(err.Error(), "Set "+c.silent) {
 			t.Errorf("%s: the result is %v", name, err)
 		}
 	}
-	if o, err := Reconcile(metaOf(t, "s1", 3, "s3"), []*state.Meta{metaOf(t, "s2", 6, "s3")}, nil); o != nil || err != nil {
+	if o, err := Reconcile(metaOf(t, "s1", 3, "s3"), []*state.Meta{metaOf(t, "s2", 6, "s3")}, []string{"s3"}); o != nil || err != nil {
 		t.Errorf("no keys have moved, and the result is %v, %v", o, err)
 	}
 }
@@ -112,9 +114,9 @@ func TestFurtherSetTakesItsKeysFromAnOpenDirectory(t *testing.T) {
 		"it has given keys away":           {"s2", nil, metaOf(t, "s1", 6, "s3"), ownsNothing},
 		"its sealed chunk is committed":    {"s2", sealed, metaOf(t, "s1", 6, "s3"), ownsNothing},
 		"its sealed chunk is not":          {"s2", sealed, metaOf(t, "s1", 5, "s2"), owns},
-		"only a bystander agrees":          {"s2", nil, metaOf(t, "s3", 6, "s2"), unchanged},
+		"only a bystander agrees":          {"s2", nil, metaOf(t, "s3", 6, "s2"), refused},
 		"only a bystander disagrees":       {"s2", nil, metaOf(t, "s3", 6, "s3"), refused},
-		"further chunks may have followed": {"s2", gone, metaOf(t, "s3", 6, "s2"), refused},
+		"further chunks may have followed": {"s2", gone, metaOf(t, "s1", 6, "s3"), ownsNothing},
 		"the directory was rolled back":    {"s2", nil, metaOf(t, "s1", 4, "s3"), refused},
 		"the directory is closed":          {"s2", nil, closed, refused},
 	} {

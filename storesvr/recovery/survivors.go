@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/brief"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -29,13 +30,13 @@ func (p *Plan) reconcile() (err error) {
 		return fmt.Errorf("%w than %s, so it was rolled back: nothing was changed: recover it first, with %s, as in %s",
 			err, p.Base.Name, Flag(p.Base.Set), status.SeveralSetsRunbook)
 	}
-	if silent, ok := errors.AsType[*silentError](err); ok {
-		err = fmt.Errorf("%w: %s", err, adviseSilent(own, silent.set))
+	if silent, ok := errors.AsType[*SilentError](err); ok {
+		err = fmt.Errorf("%w: %s", err, adviseSilent(own, silent.sets...))
 	}
 	if err != nil {
-		return fmt.Errorf("%s predates the end of a migration, so the other Sets must say who owns the keys: nothing was changed: %w", p.Base.Name, err)
+		return fmt.Errorf("keys may have migrated since %s was written, so the other Sets must say who owns them: nothing was changed: %w", p.Base.Name, err)
 	}
-	if own.Directory == nil && openDirectory(p.survivors) != nil {
+	if own.Directory == nil {
 		p.noteDirectory()
 		return nil
 	}
@@ -60,30 +61,27 @@ func (p *Plan) takeNewerUsers() {
 	}
 }
 
-// adviseSilent words the next step if another Set must say who owns the keys, but does not answer.
-func adviseSilent(own *state.Meta, other string) string {
+// adviseSilent words the next step if other Sets must say who owns the keys, but do not answer.
+func adviseSilent(own *state.Meta, others ...string) string {
 	if own.Directory == nil {
 		return "start or recover the first Set, and repeat the command, as in " + status.SeveralSetsRunbook
 	}
+	var flags []string
+	for _, set := range others {
+		flags = append(flags, Flag(set))
+	}
 	return fmt.Sprintf("repeat the command when Set %s runs; if it has lost data too, keep it stopped, pass %s, and recover it afterwards, as in %s",
-		other, Flag(other), status.SeveralSetsRunbook)
+		brief.Names(others), strings.Join(flags, " "), status.SeveralSetsRunbook)
 }
 
-// noteAssumptions names what the plan cannot know without an open directory.
+// noteAssumptions names what the first Set cannot know without its directory.
 func (p *Plan) noteAssumptions() {
-	m := p.Settings()
-	if m.Directory != nil && p.Base.isEmpty() && len(p.Visible) == 1 {
+	if p.Base.isEmpty() && len(p.Visible) == 1 {
 		p.note("warning: this makes a new cluster that owns all keys: if there are other Sets, pass a backup of one as --backup instead")
-	} else if m.Directory != nil {
-		p.note("assuming that the cluster has no Sets but %s; any other that owns keys closes this one when it makes contact",
-			brief.Names(m.Published.Map.Sets))
+		return
 	}
-	silent := slices.DeleteFunc(slices.Clone(m.Published.Map.Sets), func(set string) bool {
-		return set == m.Genesis.Set || answers(p.survivors, set)
-	})
-	if len(silent) > 0 {
-		p.note("assuming that no keys were moved since to or from the Sets that do not answer: %s", brief.Names(silent))
-	}
+	p.note("assuming that the cluster has no Sets but %s; any other that owns keys closes this one when it makes contact",
+		brief.Names(p.Settings().Published.Map.Sets))
 }
 
 // noteDirectory tells the operator how the directory changes the keys of a further Set.

@@ -54,9 +54,14 @@ func (r *Recovery) plan(ctx context.Context, survey *recovery.Survey) (*recovery
 	if err != nil {
 		return nil, err
 	}
-	r.others = survivors{dialer: dialer, directory: r.store.Directory}
+	r.others.dialer, r.others.directory = dialer, r.store.Directory
 	q.Survivors = func(base *recovery.Copy, all []*recovery.Copy) []*state.Meta { return r.others.ask(ctx, base, all) }
-	return recovery.Prepare(ctx, survey, q, r.store.Data)
+	p, err := recovery.Prepare(ctx, survey, q, r.store.Data)
+	if _, silent := errors.AsType[*recovery.SilentError](err); silent && r.others.wantLogin.Load() {
+		err = errors.New("another Set wants a login that this data lacks, so it cannot say who owns the keys: nothing was changed: " +
+			"add a later backup of any Set to the folder of backups")
+	}
+	return p, err
 }
 
 // emptyCluster returns the data that the settings would give a new cluster.
@@ -150,7 +155,7 @@ func (r *Recovery) merge(ctx context.Context, out io.Writer, settings *state.Met
 	}
 	fmt.Fprintf(out, "taking each key's maximum; copies read: %d\n", len(all))
 	for i, c := range all {
-		if merged.Shares[i].Leads {
+		if merged.Shares[i].Leads && !c.AsOf().IsZero() {
 			fmt.Fprintf(out, "using counters of %s, as of %s\n", c.Name, c.AsOf().Format(time.RFC3339))
 		}
 	}

@@ -156,7 +156,7 @@ func TestVerifyAndRecoverKeepTheDrops(t *testing.T) {
 			h.follow("verify", h.verify())
 			m := &machine{t: h, data: filepath.Join(cluster.MemoryDir(h), "data"), holds: map[string]counters{}}
 			recovered := h.follow("recover", func(a *attempt) (string, error) {
-				return m.recover(folderMargin, []string{a.source}, a.exclude)
+				return m.recover(folderMargin, []string{a.source}, append([]string{"s2"}, a.exclude...))
 			})
 			m.run(func(st *state.State, _ *disk.Store) { h.expectDropped("recover", recovered, st.Spaces()) })
 		})
@@ -174,10 +174,13 @@ func TestVerifyAndRecoverAcceptTheBackupsOfEarlierReleases(t *testing.T) {
 			plan, err := h.verify()(&attempt{source: h.dir})
 			testenv.Must(t, err)
 			clusterName := regexp.MustCompile(`plan for cluster (\S+)`).FindStringSubmatch(plan)[1]
+			var recovered []*state.Meta
 			for _, set := range []string{"s1", "s2"} {
 				m := &machine{t: t, cluster: clusterName, set: set, data: filepath.Join(cluster.MemoryDir(t), "data"), holds: map[string]counters{}}
-				_, err = m.recover(folderMargin, []string{h.dir}, nil)
+				m.otherSets = recovered
+				_, err = m.recover(folderMargin, []string{h.dir}, map[string][]string{"s1": {"s2"}}[set])
 				testenv.Must(t, err)
+				m.run(func(st *state.State, _ *disk.Store) { recovered = append(recovered, new(st.Meta.Clone())) })
 			}
 		})
 	}

@@ -40,6 +40,8 @@ type counters [4]terms.Seq
 
 // machine is a stopped node with real files, and a model of what each of them holds.
 type machine struct {
+	// otherSets is what the other Sets answer to a recovery.
+	otherSets      []*state.Meta
 	allowLoginsOff bool
 	t              rapid.TB
 	data, backups  string
@@ -211,6 +213,7 @@ func (m *machine) recover(margin recovery.MarginFlag, given, exclude []string) (
 		Data: m.data, BackupDir: m.backups, Sections: 4, SpaceList: terms.DefaultSpaces(),
 	})
 	r.backups, r.exclude, r.margin, r.yes, r.noStart, r.allowLoginsOff = given, exclude, margin, true, true, m.allowLoginsOff
+	r.others.presumed = m.otherSets
 	var out strings.Builder
 	cmd := &cobra.Command{}
 	r.counters.Declare(cmd.Flags())

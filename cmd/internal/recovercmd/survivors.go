@@ -33,6 +33,8 @@ type survivors struct {
 	leaders map[string]string
 	// wantLogin is set if a store has refused this node's credentials.
 	wantLogin atomic.Bool
+	// presumed stands in for the answers of running Sets in tests.
+	presumed []*state.Meta
 }
 
 // survivor is the answer of a Set's leader.
@@ -42,7 +44,8 @@ type survivor struct {
 }
 
 // ask returns the metadata of every other Set that a copy knows of, or that such a Set knows of.
-func (s *survivors) ask(ctx context.Context, base *recovery.Copy, all []*recovery.Copy) (found []*state.Meta) {
+func (s *survivors) ask(ctx context.Context, base *recovery.Copy, all []*recovery.Copy) []*state.Meta {
+	found := slices.Clone(s.presumed)
 	key := base.Meta.Users.Key
 	for _, c := range all { // The base may be older than the first user.
 		key = cmp.Or(key, c.Meta.Users.Key)

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/wire/rpc"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // recoverLine turns the command of a node into that of its recovery.
@@ -49,19 +47,6 @@ func (n *network) startSet(i int) *process {
 	awaitReady(p)
 	n.run(ctlAt(1) + fmt.Sprintf("set create s%d --stores 10.0.0.%[1]d:7110", i))
 	return p
-}
-
-// awaitForgotten waits until the Set on a machine has dropped its record of a finished migration.
-func (n *network) awaitForgotten(i int, move uint64) {
-	n.Helper()
-	id := regexp.MustCompile(`"cluster_id": ?"(.*?)"`).FindStringSubmatch(n.run(ctlAt(1)+"status --output json", "cluster_id"))[1]
-	conn, err := rpc.Dialer{}.Sets(fmt.Sprintf("10.0.0.%d:7110", i))
-	n.must(err)
-	defer conn.Close()
-	n.await("the Set to forget the migration", func() bool {
-		reply, err := conn.PartState(n.Context(), &seqpb.PartStateRequest{ClusterId: id, Set: fmt.Sprint("s", i), Move: move})
-		return err == nil && reply.Ended
-	})
 }
 
 // expectClosed waits until a machine refuses uid 7 for its stale ranges. It must issue no number
@@ -273,24 +258,29 @@ func TestRecoveredSetDoesNotTakeBackKeysThatItGaveAway(t *testing.T) {
 		awaitReady(n.start(plain(1, "n1", "")))
 		second := n.startSet(2)
 		n.run(ctlAt(1) + "set move --from s1 --to s2 --range 0-1000 --yes;" + ctlAt(1) + "alloc 7")
-		n.awaitForgotten(2, 1) // otherwise, the backup cannot be used without the directory
 		n.run(ctlAt(1) + "backup chat.seqbackup.s2 --set s2")
+		stop(second)
+		n.run("cp -a 10.0.0.2/lib/data image")
+		awaitReady(second.start())
 		n.startSet(3)
 		n.run(ctlAt(1) + "set move --from s2 --to s3 --range 0-100 --yes;" + ctlAt(1) + "advance 7 --to 90000000")
+		second.kill()
+		n.run("rm -r 10.0.0.2/lib/data 10.0.0.2/shm/*; mv image 10.0.0.2/lib/data")
+		second.start()
+		n.eventually(ctlAt(1) + "status | grep 'Set s2 is closed: its data predates a migration'")
+		last := n.expectAbove(90_000_000, 3)
+
 		second.kill()
 		n.run("rm -r 10.0.0.2/lib/data")
 		line := recoverLine(second, "--backup chat.seqbackup.s2")
 		n.run("ip link set to-10.0.0.2 down")
-		n.run(line, "Sets that do not answer")
+		n.fails(line, "no leader of Set s1 answers")
+		n.fails(line+" --exclude s1", "no leader of Set s1 answers")
 		n.run("ip link set to-10.0.0.2 up")
-		second.start()
-		n.eventually(ctlAt(1) + "status | grep 'Set s2 is closed: its data predates a migration'")
-		n.eventually(ctlAt(1) + "audit | grep 'recover.*n2'")
-		last := n.expectAbove(90_000_000, 3)
-
-		second.kill()
+		n.eventually("ip netns exec 10.0.0.2 curl -fsm 1 10.0.0.1:7180/readyz")
 		n.run(line, "leaving out the keys that the directory assigns to other Sets: uid:0-100")
 		awaitReady(second.start())
+		n.eventually(ctlAt(1) + "audit | grep 'recover.*n2'")
 		n.run(ctlAt(2) + "alloc 500")
 		n.expectAbove(last, 2)
 	})
