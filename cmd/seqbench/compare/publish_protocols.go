@@ -72,12 +72,20 @@ func (c callCosts) cells(space string, keys int, operation string) (cells []stri
 	return cells
 }
 
-// AllocationTable compares an allocation for one key with an INCR on Redis.
-func (c callCosts) AllocationTable() string {
+// SingleTable compares each operation on one key with INCR or GET on Redis.
+func (c callCosts) SingleTable() string {
 	var b strings.Builder
-	b.WriteString("| Space | Go SDK | Redis port | gRPC | HTTP | Redis |\n|---|--:|--:|--:|--:|--:|\n")
-	tableRow(&b, "Inboxes", append(c.cells("uid", 1, "alloc"), measured(c["RedisCost/appendonly=no"]))...)
-	tableRow(&b, "Exact", append(c.cells("exact", 1, "alloc"), measured(c["RedisCost/appendonly=yes"]))...)
+	b.WriteString("| Operation | Go SDK | Redis port | gRPC | HTTP | Redis |\n|---|--:|--:|--:|--:|--:|\n")
+	for _, row := range []struct{ title, space, operation, redis string }{
+		{"Allocate, inboxes", "uid", "alloc", "no/op=alloc"},
+		{"`Current`, inboxes", "uid", "read", "no/op=read"},
+		{"Repeated `Diff`, inboxes", "uid", "diff", "no/op=read"},
+		{"Allocate, exact", "exact", "alloc", "yes/op=alloc"},
+		{"`Current`, exact", "exact", "read", "yes/op=read"},
+		{"`Diff`, exact", "exact", "diff", "yes/op=read"},
+	} {
+		tableRow(&b, row.title, append(c.cells(row.space, 1, row.operation), measured(c["RedisCost/appendonly="+row.redis]))...)
+	}
 	return strings.TrimSpace(b.String())
 }
 
@@ -86,8 +94,9 @@ func (c callCosts) BatchTable() string {
 	var b strings.Builder
 	b.WriteString("| Operation | Go SDK | Redis port | gRPC | HTTP |\n|---|--:|--:|--:|--:|\n")
 	for _, row := range []struct{ title, space, operation string }{
-		{"Allocate, inboxes", "uid", "alloc"}, {"Read, inboxes", "uid", "read"}, {"`Diff`, inboxes", "uid", "diff"}, {"`Gaps`, inboxes", "uid", "gaps"},
-		{"Allocate, exact", "exact", "alloc"}, {"Read, exact", "exact", "read"}, {"`Diff`, exact", "exact", "diff"}, {"1,000 Snowflake IDs", "exact", "ids"},
+		{"Allocate, inboxes", "uid", "alloc"}, {"`Current`, inboxes", "uid", "read"}, {"Repeated `Diff`, inboxes", "uid", "diff"},
+		{"`Gaps`, inboxes", "uid", "gaps"},
+		{"Allocate, exact", "exact", "alloc"}, {"`Current`, exact", "exact", "read"}, {"`Diff`, exact", "exact", "diff"}, {"1,000 Snowflake IDs", "exact", "ids"},
 	} {
 		tableRow(&b, row.title, c.cells(row.space, 1000, row.operation)...)
 	}

@@ -19,7 +19,9 @@ const sdkOutput = "| SDK | Numbers per second |\n|---|--:|\n| go | 15249 |\nPASS
 const protocolsOutput = `BenchmarkCallCost/processors=1/space=uid/keys=1/via=grpc/op=alloc-2 3909 90000 ns/op 0 commits/op 54.62 server-µs/op
 BenchmarkCallCost/processors=2/space=uid/keys=1/via=http/op=alloc-2 3909 90000 ns/op 0 commits/op 70.00 server-µs/op
 BenchmarkCallCost/processors=1/space=uid/keys=1000/via=sdk/op=diff-2 146 90000 ns/op 0 commits/op 1576 server-µs/op
-BenchmarkRedisCost/appendonly=no-2 3909 90000 ns/op 11.00 server-µs/op
+BenchmarkCallCost/processors=1/space=uid/keys=1/via=sdk/op=diff-2 146 90000 ns/op 0 commits/op 12.00 server-µs/op
+BenchmarkRedisCost/appendonly=no/op=alloc-2 3909 90000 ns/op 11.00 server-µs/op
+BenchmarkRedisCost/appendonly=no/op=read-2 3909 90000 ns/op 10.00 server-µs/op
 `
 
 // optionsOf parses a part's flags as the comparison does.
@@ -144,7 +146,7 @@ func TestPublishedHeadlinesCompareWithThePeerThatDoesTheSameWork(t *testing.T) {
 		"dist/surge/comparison.md": {"| seqsvr, exact space | 5,000 | 1,250 |"},
 		surgePath:                  {"WAIT: 100% is 8,000 a second"},
 		pagePath: {
-			"| Inboxes | – | – | 54.6 | – | 11.0 |", "| `Diff`, inboxes | 1,580 | – |",
+			"| Allocate, inboxes | – | – | 54.6 | – | 11.0 |", "`Diff`, inboxes | 12.0 | – | – | – | 10.0 |", "`Diff`, inboxes | 1,580 | – |",
 			"WAIT | 8,000 | 1.1 | 2.0 | 3.0 |", "| PostgreSQL, 1 standby | fell behind |", "WAIT, without IDs | 16,000 |",
 			"| Fan-outs, 32 servers | 3,300 | 1,000 | 2,200 | 4,400 |", "| A lone writer | 5.0 (7.0) |", "4 servers | 30.0 (90.0) |",
 			"| 2 | 3 | 5 | 4 | 3.00 s", "| Go | 15,200 |\n\n", "| seqsvr, exact space | 6.0 | 6.4 | 50.0 | 5.0 | 2.0 | 300 |",

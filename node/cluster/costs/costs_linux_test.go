@@ -147,7 +147,12 @@ func connectRedis(t testing.TB, n *meteredNode, space string, uids []uint64) ope
 			}
 			return errorOf(pipeline.Exec(ctx))
 		},
-		"read": func(ctx context.Context) error { return c.MGet(ctx, keys...).Err() },
+		"read": func(ctx context.Context) error {
+			if len(keys) == 1 {
+				return c.Get(ctx, keys[0]).Err()
+			}
+			return c.MGet(ctx, keys...).Err()
+		},
 	}
 }
 
@@ -275,11 +280,13 @@ func timeCalls(b *testing.B, server int, callers []operations, operation string)
 	b.ReportMetric(float64((cpuOf(server)-before).Microseconds())/float64(b.N), "server-µs/op")
 }
 
-// BenchmarkRedisCost gives Redis the load of an allocation for one key. With appendonly, it syncs every write.
+// BenchmarkRedisCost gives Redis the load of an allocation and of a read for one key. With appendonly, it syncs every write.
 func BenchmarkRedisCost(b *testing.B) {
 	for _, appendonly := range []string{"no", "yes"} {
 		redis := servers.StartRedis(b, "--appendonly", appendonly, "--appendfsync", "always")
 		callers := connectCallers(b, costCallers, 1, func(uids []uint64) operations { return connectRedis(b, &meteredNode{redis: redis.Addr}, "uid", uids) })
-		b.Run("appendonly="+appendonly, func(b *testing.B) { timeCalls(b, redis.PID(), callers, "alloc") })
+		for _, operation := range []string{"alloc", "read"} {
+			b.Run("appendonly="+appendonly+"/op="+operation, func(b *testing.B) { timeCalls(b, redis.PID(), callers, operation) })
+		}
 	}
 }
