@@ -209,7 +209,7 @@ func (s *Issuer) refusalFailure(a *Ask, res *state.OpResult) *status.Failure {
 	case state.RefusedExhausted:
 		return sections.ErrExhausted
 	case state.RefusedCount:
-		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%v", &requestid.MismatchError{Key: a.Key, Was: uint32(res.Bound - res.Floor), Want: a.N})
+		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%v", &requestid.MismatchError{Was: uint32(res.Bound - res.Floor), Want: a.N})
 	}
 	return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the store group refuses the key: %v", res.Refusal)
 }

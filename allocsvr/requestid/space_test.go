@@ -1,6 +1,7 @@
 package requestid
 
 import (
+	"math"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -66,7 +67,7 @@ func TestImportedRecordsCountTowardSpaceLimit(t *testing.T) {
 	}
 	f.want(uid(0), reqID(1), 1, start, 1, false)
 	now := uint64(start + 1000)
-	e, err := f.table.Export(0, now)
+	e, err := f.table.export(0, now, math.MaxInt)
 	if err != nil {
 		t.Fatal(err)
 	}

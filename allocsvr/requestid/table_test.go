@@ -2,6 +2,7 @@ package requestid
 
 import (
 	"errors"
+	"math"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -385,7 +386,7 @@ func TestCacheMatchesMapModelUnderRandomOperations(t *testing.T) {
 			"move away and back": func(t *rapid.T) {
 				no := terms.Section(rapid.IntRange(0, testSections-1).Draw(t, "section"))
 				f.a.CloseSection(no)
-				e, err := f.table.Export(no, now)
+				e, err := f.table.export(no, now, math.MaxInt)
 				if err != nil {
 					t.Fatal(err)
 				}

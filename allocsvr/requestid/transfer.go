@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"math"
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -45,14 +44,9 @@ func (t *Window) NotBefore(no terms.Section, ms uint64) {
 	}
 }
 
-// Export copies the section's cache, omitting records older than the longest retention period. The
-// copy is complete only if the section has stopped serving and has no calls in flight.
-func (t *Window) Export(no terms.Section, now uint64) (Export, error) {
-	return t.export(no, now, math.MaxInt)
-}
-
 // export copies a section's newest cache records, up to the limit. Export.Since in the result is
-// later than every record that the limit excluded.
+// later than every record that the limit excluded. The copy is complete only if the section has stopped
+// serving and has no calls in flight.
 func (t *Window) export(no terms.Section, now uint64, limit int) (Export, error) {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)

@@ -2,6 +2,7 @@ package requestid
 
 import (
 	"encoding/hex"
+	"math"
 	"reflect"
 	"testing"
 
@@ -14,7 +15,7 @@ func TestNewOwnerDeduplicatesImportedRequestIDs(t *testing.T) {
 		from.want(uid(0), reqID(i), 1, start+i*minute/10, terms.Seq(i+1), false)
 	}
 	now := uint64(start + 50*minute)
-	e, err := from.table.Export(0, now)
+	e, err := from.table.export(0, now, math.MaxInt)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +49,7 @@ func TestNewOwnerDeduplicatesImportedRequestIDs(t *testing.T) {
 func TestLateImportDoesNotChangeReportedCacheStartTime(t *testing.T) {
 	from, to := newFixture(t, 0), newFixture(t, 0)
 	from.want(uid(0), reqID(1), 1, start, 1, false)
-	e, _ := from.table.Export(0, start+minute)
+	e, _ := from.table.export(0, start+minute, math.MaxInt)
 	to.want(uid(0), reqID(2), 1, start+2*minute, 1, false)
 	if err := to.table.Import(0, e, start+3*minute); err != nil {
 		t.Fatal(err)
@@ -65,7 +66,7 @@ func TestImportIntoFullCacheShortensRetention(t *testing.T) {
 		from.want(uid(0), reqID(i), 1, start+i, terms.Seq(i+1), false)
 	}
 	now := uint64(start + minute)
-	e, _ := from.table.Export(0, now)
+	e, _ := from.table.export(0, now, math.MaxInt)
 	if err := to.table.Import(0, e, now); err != nil {
 		t.Fatal(err)
 	}

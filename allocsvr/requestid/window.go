@@ -167,7 +167,7 @@ func (t *Window) Begin(no terms.Section, key terms.Key, id ID, n uint32, now uin
 		e := s.entry(at)
 		if now <= e.At || now-e.At <= t.window(key.Space) {
 			if e.Count != n {
-				return Outcome{}, &MismatchError{Key: key, Was: e.Count, Want: n}
+				return Outcome{}, &MismatchError{Was: e.Count, Want: n}
 			}
 			return Outcome{Kind: Hit, First: e.First, AfterGap: e.AfterGap, Since: since}, nil
 		}
@@ -175,7 +175,7 @@ func (t *Window) Begin(no terms.Section, key terms.Key, id ID, n uint32, now uin
 	}
 	if p := s.pending[d]; p != nil {
 		if p.n != n {
-			return Outcome{}, &MismatchError{Key: key, Was: p.n, Want: n}
+			return Outcome{}, &MismatchError{Was: p.n, Want: n}
 		}
 		return Outcome{Kind: Busy, Original: p.done, Since: since}, nil
 	}
@@ -339,7 +339,6 @@ var ErrNotReady = errors.New("the section has no deduplication cache here")
 
 // MismatchError reports that a request ID was reused with a different count.
 type MismatchError struct {
-	Key       terms.Key
 	Was, Want uint32
 }
 

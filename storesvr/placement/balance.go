@@ -24,7 +24,7 @@ func (p *plan) balance() {
 	for p.movesLeft > 0 {
 		from, to := p.most(stuck), p.least()
 		gap := p.load[from] - p.load[to]
-		if from == 0 || from == to || gap <= p.limits.Fine*p.mean() || others && p.load[from] <= p.mean() {
+		if from == 0 || from == to || gap <= fine*p.mean() || others && p.load[from] <= p.mean() {
 			return
 		}
 		sec := p.closest(from, to, gap)
@@ -68,8 +68,8 @@ func (p *plan) worthBalancing() bool {
 	if p.in.Force || p.in.Balancing || float64(p.count[to]) < (1-p.limits.Threshold)*float64(p.count[from]) {
 		return true
 	}
-	patience := p.limits.PatienceMin + time.Duration(min(p.keys[from], 1<<32))*time.Second/keysPerSecond
-	return p.in.UnevenFor >= min(patience, p.limits.PatienceMax)
+	patience := patienceMin + time.Duration(min(p.keys[from], 1<<32))*time.Second/keysPerSecond
+	return p.in.UnevenFor >= min(patience, patienceMax)
 }
 
 func (p *plan) uneven() bool {
@@ -79,9 +79,9 @@ func (p *plan) uneven() bool {
 	}
 	gap := p.load[from] - p.load[to]
 	if p.in.Force || p.in.Balancing {
-		return gap > p.limits.Fine*p.mean()
+		return gap > fine*p.mean()
 	}
-	return gap > p.limits.Threshold*p.mean() && gap > p.limits.MinWeight
+	return gap > p.limits.Threshold*p.mean() && gap > minWeight
 }
 
 func (p *plan) mean() float64 {

@@ -118,7 +118,7 @@ func TestRebalancingSkipsRecentlyMovedSections(t *testing.T) {
 	if moves := Plan(c.in); len(moves) != 0 {
 		t.Errorf("%d moves of sections that have just moved", len(moves))
 	}
-	c.in.Now += DefaultLimits().CoolDown
+	c.in.Now += defaultCoolDown
 	if moves := Plan(c.in); len(moves) == 0 {
 		t.Error("no moves after the cool-down")
 	}
@@ -217,7 +217,7 @@ func TestRestartedNodesReceiveFairShareOfSectionsAndLoad(t *testing.T) {
 				t.Errorf("rate %v: sections after session %d joined: %v", rate, id, owned)
 			}
 		}
-		c.in.Now += DefaultLimits().CoolDown
+		c.in.Now += defaultCoolDown
 		if c.settle(t); Uneven(c.in) {
 			t.Errorf("rate %v: loads after the cool-down: %v", rate, c.load())
 		}

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"maps"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/backoff"
@@ -12,9 +13,6 @@ const (
 	holdOffFirst = 10 * time.Second
 	holdOffMax   = 5 * time.Minute
 	flapPeriod   = 10 * time.Minute
-	// flapNodesMax limits the number of tracked nodes. The node that failed least recently is
-	// evicted first.
-	flapNodesMax = 1024
 )
 
 // Flaps tracks recently lost nodes, so that a flapping node does not make sections move back and
@@ -32,14 +30,8 @@ func (f *Flaps) Lost(node string, now time.Duration) {
 	if f.nodes == nil {
 		f.nodes = map[string]flap{}
 	}
-	n, known := f.nodes[node]
-	if known && now-n.last > flapPeriod {
-		n.losses = 0
-	}
-	if !known && len(f.nodes) >= flapNodesMax {
-		delete(f.nodes, f.oldest())
-	}
-	f.nodes[node] = flap{losses: n.losses + 1, last: now}
+	maps.DeleteFunc(f.nodes, func(_ string, n flap) bool { return now-n.last > flapPeriod })
+	f.nodes[node] = flap{losses: f.nodes[node].losses + 1, last: now}
 }
 
 // HoldOff reports whether the node has failed so often recently that sections should go to other
@@ -51,14 +43,4 @@ func (f *Flaps) HoldOff(node string, now time.Duration) bool {
 	}
 	wait := backoff.Policy{First: holdOffFirst, Longest: holdOffMax}.Ceiling(n.losses - 2)
 	return now < n.last+wait
-}
-
-func (f *Flaps) oldest() string {
-	var oldest string
-	for node, n := range f.nodes {
-		if o, ok := f.nodes[oldest]; !ok || n.last < o.last || n.last == o.last && node < oldest {
-			oldest = node
-		}
-	}
-	return oldest
 }

@@ -73,10 +73,8 @@ func TestRepeatedlyFailingNodeIsAvoidedWithGrowingBackoff(t *testing.T) {
 	if f.HoldOff("a", 2*time.Hour+flapPeriod+1) {
 		t.Error("old losses are not forgotten")
 	}
-	for i := range 2 * flapNodesMax {
-		f.Lost(string(rune('A'+i)), 3*time.Hour+time.Duration(i))
-	}
-	if len(f.nodes) > flapNodesMax {
+	f.Lost("b", 3*time.Hour)
+	if len(f.nodes) != 1 {
 		t.Errorf("%d nodes remembered", len(f.nodes))
 	}
 }

@@ -96,35 +96,28 @@ type Limits struct {
 	// MovingMax is the maximum number of concurrent handovers.
 	MovingMax int
 	// Threshold is the load imbalance that starts a rebalance, as a fraction of the mean load. The
-	// imbalance is the highest load minus the lowest, and must also exceed MinWeight.
+	// imbalance is the highest load minus the lowest, and must also exceed minWeight.
 	Threshold float64
-	MinWeight float64
-	// Fine is the load imbalance at which a running rebalance stops, as a fraction of the mean
-	// load.
-	Fine float64
 	// CoolDown is how long a section with keys is exempt from balancing after it has moved.
 	CoolDown time.Duration
-	// PatienceMin and PatienceMax bound how long a load imbalance must last before rebalancing
-	// starts.
-	PatienceMin, PatienceMax time.Duration
 }
 
-// DefaultLimits returns the defaults for the zero fields of Limits.
-func DefaultLimits() Limits {
-	return Limits{MovingMax: 64, Threshold: 0.20, MinWeight: 2, Fine: 0.05, CoolDown: 30 * time.Second, PatienceMin: 5 * time.Second, PatienceMax: time.Minute}
-}
+const (
+	defaultMovingMax = 64
+	defaultThreshold = 0.20
+	defaultCoolDown  = 30 * time.Second
+	minWeight        = 2
+	// fine is the load imbalance at which a running rebalance stops, as a fraction of the mean load.
+	fine = 0.05
+	// patienceMin and patienceMax bound how long a load imbalance must last before rebalancing starts.
+	patienceMin, patienceMax = 5 * time.Second, time.Minute
+)
 
 func (l Limits) withDefaults() Limits {
-	d := DefaultLimits()
 	return Limits{
-		MovingMax: cmp.Or(l.MovingMax, d.MovingMax),
-		Threshold: cmp.Or(l.Threshold, d.Threshold),
-		MinWeight: cmp.Or(l.MinWeight, d.MinWeight),
-		Fine:      cmp.Or(l.Fine, d.Fine),
-		CoolDown:  cmp.Or(l.CoolDown, d.CoolDown),
-
-		PatienceMin: cmp.Or(l.PatienceMin, d.PatienceMin),
-		PatienceMax: cmp.Or(l.PatienceMax, d.PatienceMax),
+		MovingMax: cmp.Or(l.MovingMax, defaultMovingMax),
+		Threshold: cmp.Or(l.Threshold, defaultThreshold),
+		CoolDown:  cmp.Or(l.CoolDown, defaultCoolDown),
 	}
 }
 
@@ -134,7 +127,7 @@ type Input struct {
 	Sessions []Session
 	Sections []Section
 	Limits   Limits
-	// Balancing tells Plan to continue a rebalance until the load imbalance falls to Limits.Fine.
+	// Balancing tells Plan to continue a rebalance until the load imbalance falls to fine.
 	// The caller keeps it true while any move of that rebalance is unfinished.
 	Balancing bool
 	// UnevenFor is how long the load has been continuously imbalanced, according to the Uneven

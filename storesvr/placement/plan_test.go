@@ -314,7 +314,7 @@ func TestRebalancingConvergesForRandomClusters(t *testing.T) {
 		if lo < 0 {
 			return
 		}
-		limit := max(0.20*sum/float64(len(takers)), DefaultLimits().MinWeight, heaviest/usefulShare)
+		limit := max(0.20*sum/float64(len(takers)), minWeight, heaviest/usefulShare)
 		if hi-lo > limit+1e-9 {
 			t.Fatalf("loads %v differ by more than %v", load, limit)
 		}

@@ -316,11 +316,7 @@ func nextItem(b []byte) (k terms.Key, value, rest []byte, err error) {
 	if len(b) < format.KeyBytes {
 		return k, nil, nil, errors.New("it ends inside a key")
 	}
-	k, err = format.DecodeKey(b[:format.KeyBytes])
-	if err != nil {
-		return k, nil, nil, err
-	}
-	b = b[format.KeyBytes:]
+	k, b = format.KeyAt(b), b[format.KeyBytes:]
 	n, w := binary.Uvarint(b)
 	if w <= 0 || n > uint64(len(b)-w) {
 		return k, nil, nil, errors.New("it ends inside a value")

@@ -140,8 +140,7 @@ func (m *MemoryKeys) Each(f func(terms.Key, state.Record) bool) {
 	m.keys.Each(f)
 }
 
-func (m *MemoryKeys) Commit(uint64, *state.Meta)                       {}
-func (m *MemoryKeys) Flush(context.Context, uint64, *state.Meta) error { return nil }
+func (m *MemoryKeys) Commit(uint64, *state.Meta) {}
 
 func (m *MemoryKeys) Checkpoint(context.Context, uint64, *state.Meta) error { return nil }
 func (m *MemoryKeys) ReadAhead(iter.Seq[terms.Key])                         {}

@@ -60,8 +60,6 @@ type Backend interface {
 	Stage(r io.Reader, check func(applied uint64, meta *state.Meta) error) (sum snapshots.Summary, swap func() error, err error)
 	// Cut returns a point-in-time page of the records that the filter selects, in key order.
 	Cut(f disk.Filter, after terms.Key, limit int) Cut
-	// Flush persists the state up to index, so that a restart need not replay those entries.
-	Flush(ctx context.Context, index uint64, meta *state.Meta) error
 
 	// The remaining methods concern the file; see disk.Store. A Backend without one has nothing to read
 	// ahead, and reports zeros.
