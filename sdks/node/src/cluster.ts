@@ -243,11 +243,6 @@ export class Cluster {
     }
     // A new token may not have reached this node's Set yet, so the seeds decide.
     if (reply.status === 401 && !node.seed) throw new Failure(failure.kind, failure.message, 421);
-    const lacksRoute = request.stream !== undefined && failure.kind === "not_found";
-    const lacksField = reply.status === 400 && failure.message.includes("unknown field");
-    if (!reply.clusterId && (lacksRoute || lacksField)) {
-      throw new Failure("unsupported", `${node.url.host} is too old for this SDK: upgrade the cluster`, 400);
-    }
     node.unchecked = false;
     throw failure;
   }

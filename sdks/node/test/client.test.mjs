@@ -141,13 +141,6 @@ test("an error says whether a number may have been allocated", async (t) => {
   await assert.rejects(connect(t, [dead], { timeout: 50 }).space("conv").alloc("a"), { mayHaveAllocated: false });
 });
 
-test("a node that is too old is refused", async (t) => {
-  const node = await mockNode(t, (_, response) => answer(response, problem(400, "invalid_argument", "unknown field")));
-  const refusal = { kind: "unsupported", message: /upgrade the cluster/ };
-  await assert.rejects(connect(t, [node]).space("conv").alloc("a"), refusal);
-  assert.equal(node.requests.length, 1);
-});
-
 test("a client with a cluster ID takes no number from a node that does not confirm it", async (t) => {
   const node = await mockNode(t);
   assert.equal((await connect(t, [node]).space("conv").alloc("a")).first, 1n);

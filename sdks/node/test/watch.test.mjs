@@ -93,12 +93,3 @@ test("a dropped space ends its calls and its watched keys with the node's reason
   await assert.rejects(conv.watch(["a"]).next(), error);
   assert.equal(node.requests.length, 3);
 });
-
-test("a watch fails at a node that is too old", async (t) => {
-  const node = await mockNode(t, (_, response) => {
-    reply(response, problem(404, "not_found"));
-    return true;
-  });
-  const refusal = { kind: "unsupported", message: /upgrade the cluster/ };
-  await assert.rejects(connect(t, [node]).space("conv").watch(["a"]).next(), refusal);
-});

@@ -198,13 +198,7 @@ func requestMove(ctx context.Context, a *app.App, q *seqpb.SetMoveRequest) (*seq
 		how.Interrupted = app.Question.Interrupted
 	}
 	rep, err := app.Ask(ctx, a, how, (*rpc.AdminConn).SetMove, q)
-	switch {
-	case err != nil:
-		return nil, err
-	case rep.Move == nil:
-		return nil, fmt.Errorf("the reply has no migration status: check that the cluster runs this version of seqsvr")
-	}
-	return rep.Move, nil
+	return rep.GetMove(), err
 }
 
 // warnOfMove prints the warning of a migration or its dry run, if there is one.

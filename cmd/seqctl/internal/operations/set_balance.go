@@ -248,11 +248,7 @@ func (b *balancing) storedKeys(space terms.Space) balanceMeasure {
 func (b *balancing) try(ctx context.Context, m balanceMove, keys uint64) (*seqpb.MoveStatus, error) {
 	q := moveRequest(m)
 	q.DryRun, q.MaxKeys = true, keys
-	found, err := runMove(ctx, b.App, q)
-	if err == nil && found.KeysTotal > keys {
-		return nil, errors.New("the first Set's release cannot plan by keys: finish upgrading, or use seqctl set move")
-	}
-	return found, err
+	return runMove(ctx, b.App, q)
 }
 
 func moveRequest(m balanceMove) *seqpb.SetMoveRequest {

@@ -72,7 +72,7 @@ function note() {
 function slowNote() {
   if (!report) return "";
   if (report.lost.length) return `The list lacks the entries of lost nodes: ${report.lost.join(", ")}.`;
-  if (report.no_slow_log.length) return `No slow log is kept by ${report.no_slow_log.join(", ")}, because slow_threshold is 0 or the release is older.`;
+  if (report.no_slow_log.length) return `No slow log is kept by ${report.no_slow_log.join(", ")}, because slow_threshold is 0 .`;
   if (!report.slow.length) return report.missing.length ? "" : "No slow requests or pauses in the last hour.";
   return report.slow_omitted ? `Since they started, the nodes have omitted ${num(report.slow_omitted)} more in favour of slower ones.` : "";
 }

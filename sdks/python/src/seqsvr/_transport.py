@@ -234,7 +234,7 @@ class Transport:
             if reply.status != 200:
                 problem = problem_of(reply.status, reply.take_body())
                 request.in_doubt = problem["may_have_allocated"]
-                raise self._rejected(request, connection, reply.status, problem, _cluster_id(connection))
+                raise self._rejected(request, connection, reply.status, problem)
             result: Json = {} if request.receive else _decode(reply.take_body().decode())
         except Exception as error:
             self._fail(request, connection, error, done)
@@ -294,11 +294,8 @@ class Transport:
             headers += f"{CLUSTER_HEADER}: {self.nodes.cluster_id}\r\n"
         return headers
 
-    def _rejected(self, request: Request, connection: Connection, status: int, problem: Json, cluster_id: str) -> Exception:
+    def _rejected(self, request: Request, connection: Connection, status: int, problem: Json) -> Exception:
         node = request.node
-        unknown = "unknown field" in problem["detail"] or problem["detail"] == "there is no POST /v1/watch"
-        if unknown and not cluster_id:
-            return RefusedError("unsupported", f"{node.url} is too old for this SDK: upgrade the cluster")
         if status == 401 and not node.seed:
             status = 421  # A new token may not have reached this node's Set yet, so the seeds decide.
         if not retryable(status):

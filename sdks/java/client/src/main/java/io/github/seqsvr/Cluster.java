@@ -369,7 +369,7 @@ final class Cluster {
                 seedCheck.suspect(Threads.now());
             }
             if (status != 200) {
-                throw classify(node, request, Failure.ofReply(status, text), replyId);
+                throw classify(node, Failure.ofReply(status, text));
             }
             return text;
         } catch (SocketTimeoutException _) {
@@ -565,18 +565,12 @@ final class Cluster {
         }
     }
 
-    private synchronized Failure classify(Node node, Request request, Failure failure, String replyId) {
+    private synchronized Failure classify(Node node, Failure failure) {
         if (failure.kind.equals("wrong_cluster")) {
             return failure;
         }
         if (failure.status == 401 && !node.seed) { // A new token may not have reached its Set yet, so the seeds decide.
             return new Failure(failure.kind, failure.getMessage(), 421, false);
-        }
-        boolean lacksRoute = request.stream != null && failure.kind.equals("not_found");
-        boolean lacksField = failure.status == 400 && failure.getMessage().contains("unknown field");
-        if (replyId.isEmpty() && (lacksRoute || lacksField)) {
-            String message = node.url.getAuthority() + " is too old for this SDK: upgrade the cluster";
-            return new Failure("unsupported", message, 400, false);
         }
         node.unchecked = false;
         return failure;

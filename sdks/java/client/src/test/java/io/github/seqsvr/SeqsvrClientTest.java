@@ -143,14 +143,6 @@ class SeqsvrClientTest {
     }
 
     @Test
-    void aNodeThatIsTooOldIsRefused() throws Exception {
-        try (MockNode node = new MockNode(request -> request.refuse(400, "unknown field"))) {
-            assertEquals("unsupported", errorOf(node.space().async().alloc("a")).kind());
-            assertEquals(1, node.requests.size());
-        }
-    }
-
-    @Test
     void aClientWithAClusterIdTakesNoNumberFromANodeThatDoesNotConfirmIt() throws Exception {
         try (MockNode node = new MockNode(_ -> false)) {
             assertEquals(1, node.space().alloc("a").first());

@@ -149,12 +149,4 @@ class WatchTest {
             assertEquals(3, node.requests.size());
         }
     }
-
-    @Test
-    void aWatchFailsAtANodeThatIsTooOld() throws Exception {
-        try (MockNode node = new MockNode(request -> request.refuse(404, "not_found"))) {
-            Watch watch = node.space().watch(List.of("a"));
-            assertEquals("unsupported", assertThrows(RefusedException.class, () -> watch.iterator().next()).kind());
-        }
-    }
 }
