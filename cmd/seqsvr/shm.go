@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -39,10 +40,7 @@ func (s *shm) arena(node string) string { return fmt.Sprintf("%s-%s.arena", s.ba
 // begin records that this cluster's shared-memory files belong to dir. It also removes leftover
 // files of clusters whose data directories were deleted or emptied.
 func (s *shm) begin(dir string) error {
-	notes, err := filepath.Glob(filepath.Join(s.folder, shmPrefix+"*"+noteSuffix))
-	if err != nil {
-		return err
-	}
+	notes, _ := filepath.Glob(filepath.Join(s.folder, shmPrefix+"*"+noteSuffix)) // It fails only for a malformed pattern.
 	for _, note := range notes {
 		owner, err := os.ReadFile(note)
 		if err != nil || !filepath.IsAbs(string(owner)) {
@@ -67,11 +65,7 @@ func (s *shm) end() {
 }
 
 func removeArenas(note string) {
-	base := note[:len(note)-len(noteSuffix)]
-	left, err := filepath.Glob(base + "-*.arena*")
-	if err != nil {
-		return
-	}
+	left, _ := filepath.Glob(strings.TrimSuffix(note, noteSuffix) + "-*.arena*") // It fails only for a malformed pattern.
 	for _, f := range left {
 		_ = os.Remove(f)
 	}

@@ -143,7 +143,7 @@ func (c *config) checkServers() error {
 		if c.target == targetHTTP {
 			c.server = defaultHTTP
 		} else if c.target != targetRedis {
-			c.server = cmp.Or(serverFromEnvironment(), defaultServer)
+			c.server = cmp.Or(cli.Getenv(serverVariable), defaultServer)
 		}
 	}
 	c.servers = nil

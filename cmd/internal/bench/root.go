@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"io"
-	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -125,5 +123,3 @@ func flagError(c *cobra.Command, err error) error {
 	}
 	return cli.Usagef("%w: see %s --help", err, c.CommandPath())
 }
-
-func serverFromEnvironment() string { return strings.TrimSpace(os.Getenv(serverVariable)) }

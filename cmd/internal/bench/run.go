@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -89,6 +90,9 @@ func (m *measurement) run(ctx context.Context, live func(*measurement)) (measure
 	return measured, interrupted
 }
 
+// afterFailure keeps a caller from flooding a target that fails immediately.
+var afterFailure = backoff.Policy{First: time.Millisecond, Longest: 100 * time.Millisecond}
+
 func (m *measurement) callerLoop(n int, start time.Time) {
 	_, most := m.cfg.keysPerCall()
 	w := m.worker(m.target.caller(), most)
@@ -100,7 +104,7 @@ func (m *measurement) callerLoop(n int, start time.Time) {
 		defer func() { m.unsent.Add(pace.dueBetween(m.began, m.ended)) }()
 	}
 	every := m.cfg.sampling()
-	var back backOff
+	pauses := 0
 	for calls := 0; !m.stopped.Load(); calls++ {
 		var due time.Time
 		if pace != nil {
@@ -132,11 +136,12 @@ func (m *measurement) callerLoop(n int, start time.Time) {
 			}
 		}
 		if w.err == nil {
-			back = 0
+			pauses = 0
 			continue
 		}
 		m.failedWith(w.err)
-		back.pause(m.stop)
+		notify.PauseUnless(m.stop, afterFailure.Delay(pauses))
+		pauses++
 	}
 }
 
@@ -222,21 +227,10 @@ func (w *worker) check(keys []int) {
 	}
 }
 
-// backOff keeps a caller from flooding a target that fails immediately.
-// It counts the pauses since the last success.
-type backOff int
-
-func (b *backOff) pause(stop <-chan struct{}) {
-	notify.PauseUnless(stop, backoff.Policy{First: time.Millisecond, Longest: 100 * time.Millisecond}.Delay(int(*b)))
-	*b++
-}
-
 func (m *measurement) failedWith(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.firstErr == nil {
-		m.firstErr = err
-	}
+	m.firstErr = cmp.Or(m.firstErr, err)
 }
 
 func (m *measurement) totals() (allocations, errs int64) {

@@ -2,12 +2,12 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -58,17 +58,12 @@ func openTarget(ctx context.Context, c *config) (target, error) {
 		return openRedis(ctx, c)
 	case targetHTTP:
 		return openHTTP(ctx, c)
-	case targetInproc:
-		return openInproc(ctx, c)
 	}
-	return nil, cli.Usagef("--target %s is not available: see --help", c.target)
+	return openInproc(ctx, c)
 }
 
 // unknownOutcome reports whether the server may have executed a call that returned an error.
-func unknownOutcome(err error) bool {
-	var coded interface{ SeqCode() seqpb.Code }
-	return !errors.As(err, &coded) || coded.SeqCode() == seqpb.Code_CODE_UNKNOWN_RESULT
-}
+func unknownOutcome(err error) bool { return status.CodeOf(err) == seqpb.Code_CODE_UNKNOWN_RESULT }
 
 func dialSDK(ctx context.Context, c *config, opts ...client.Option) (*client.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
@@ -89,11 +84,7 @@ func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", ";
 func kindOfSpace(cl *client.Client, c *config, ks *keyset) error {
 	space, ok := cl.Routes().Space(c.space)
 	if !ok {
-		var names []string
-		for _, s := range cl.Routes().Spaces {
-			names = append(names, s.Name)
-		}
-		return cli.Usagef("there is no space %q: the cluster has %s", c.space, strings.Join(names, ", "))
+		return cli.Usagef("there is no space %q: the cluster has %s", c.space, strings.Join(terms.LiveNames(cl.Routes().Spaces), ", "))
 	}
 	return checkKeyRange(space, c, ks)
 }

@@ -120,9 +120,7 @@ func (a *grpcCaller) alloc(keys []int, into []number) {
 	defer cancel()
 	rep, err := a.p.conn.Alloc(ctx, a.request(a.p.space, a.p.ks, keys))
 	if err != nil {
-		var e *rpc.Error
-		definite := errors.As(err, &e) && (e.NotSent || e.Answered && e.Code != seqpb.Code_CODE_UNKNOWN_RESULT)
-		fail(into, err, !definite)
+		fail(into, err, unknownOutcome(err))
 		return
 	}
 	readReply(rep, into)

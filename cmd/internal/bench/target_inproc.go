@@ -42,9 +42,7 @@ func openInproc(ctx context.Context, c *config) (_ target, err error) {
 			_ = p.close()
 		}
 	}()
-	if p.shm, err = os.MkdirTemp("/dev/shm", "seqbench-"); err != nil {
-		p.shm = ""
-	}
+	p.shm, _ = os.MkdirTemp("/dev/shm", "seqbench-") // Without it, the arena is in p.dir.
 	if p.cluster, err = cluster.Start(cluster.Options{Dir: p.dir, Allocs: 1, StopLinger: time.Millisecond, ArenaPath: p.arenaPath}); err != nil {
 		return nil, fmt.Errorf("the cluster did not start: %w", err)
 	}

@@ -44,8 +44,8 @@ func openRedis(ctx context.Context, c *config) (target, error) {
 }
 
 func (r *redisTarget) keys() *keyset  { return r.ks }
-func (r *redisTarget) caller() caller { return redisCaller{r} }
-func (r *redisTarget) bulk() caller   { return redisCaller{r} }
+func (r *redisTarget) caller() caller { return r }
+func (r *redisTarget) bulk() caller   { return r }
 
 func (r *redisTarget) current(ctx context.Context, keys []int, into []uint64) error {
 	texts := r.ks.texts(keys)
@@ -74,23 +74,21 @@ func (r *redisTarget) close() error {
 	return r.rdb.Close()
 }
 
-type redisCaller struct{ r *redisTarget }
-
-func (a redisCaller) alloc(keys []int, into []number) {
+func (r *redisTarget) alloc(keys []int, into []number) {
 	ctx := context.Background()
 	if len(keys) == 1 {
-		text := a.r.ks.text(keys[0])
-		if a.r.auto != nil {
-			into[0] = incremented(a.r.auto.Incr(ctx, text))
+		text := r.ks.text(keys[0])
+		if r.auto != nil {
+			into[0] = incremented(r.auto.Incr(ctx, text))
 		} else {
-			into[0] = incremented(a.r.rdb.Incr(ctx, text))
+			into[0] = incremented(r.rdb.Incr(ctx, text))
 		}
 		return
 	}
-	p := a.r.rdb.Pipeline()
+	p := r.rdb.Pipeline()
 	cmds := make([]*redis.IntCmd, len(keys))
 	for i, k := range keys {
-		cmds[i] = p.Incr(ctx, a.r.ks.text(k))
+		cmds[i] = p.Incr(ctx, r.ks.text(k))
 	}
 	_, _ = p.Exec(ctx) // errors are read from the individual commands below
 	for i, c := range cmds {

@@ -26,41 +26,35 @@ const (
 	ExitUsage  = 2
 )
 
-type usageError struct{ err error }
+// exitError is a failure with an exit code of its own.
+type exitError struct {
+	error
+	code int
+}
 
-func (e *usageError) Error() string { return e.err.Error() }
-func (e *usageError) Unwrap() error { return e.err }
+func (e *exitError) Unwrap() error { return e.error }
 
 // Usage marks err as a usage error, which exits with ExitUsage.
 func Usage(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &usageError{err}
+	return &exitError{err, ExitUsage}
 }
 
 // Usagef formats a usage error.
 func Usagef(format string, a ...any) error { return Usage(fmt.Errorf(format, a...)) }
 
-// silentError carries the exit code of a failure that has already been reported to the user.
-type silentError struct{ code int }
-
-func (e *silentError) Error() string { return "" }
-
 // Silent returns an error that makes the process exit with code without printing a message.
-func Silent(code int) error { return &silentError{code} }
+func Silent(code int) error { return &exitError{errors.New(""), code} }
 
 // ExitCode returns the process exit code for err.
 func ExitCode(err error) int {
-	var s *silentError
-	var u *usageError
-	switch {
-	case err == nil:
+	if err == nil {
 		return ExitOK
-	case errors.As(err, &s):
-		return s.code
-	case errors.As(err, &u):
-		return ExitUsage
+	}
+	if e, ok := errors.AsType[*exitError](err); ok {
+		return e.code
 	}
 	return ExitFailed
 }

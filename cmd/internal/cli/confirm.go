@@ -22,36 +22,26 @@ func IsTerminal(stream any) bool {
 // Confirm asks the operator for confirmation, unless yes is set. If in is not a terminal, Confirm
 // returns a usage error that asks for --yes.
 func Confirm(in io.Reader, out io.Writer, yes bool, what string) error {
-	if yes {
-		return nil
-	}
-	if !IsTerminal(in) {
-		return errNeedsYes(what)
-	}
-	fmt.Fprintf(out, "About to %s. Continue? [y/N] ", what)
-	line, _ := bufio.NewReader(in).ReadString('\n')
-	switch strings.ToLower(strings.TrimSpace(line)) {
-	case "y", "yes":
-		return nil
-	}
-	return errDeclined
+	return confirm(in, out, yes, what, " Continue? [y/N] ", func(answer string) bool {
+		return strings.EqualFold(answer, "y") || strings.EqualFold(answer, "yes")
+	})
 }
 
 // ConfirmByName is Confirm for what cannot be undone. The operator must type the name of its subject.
 func ConfirmByName(in io.Reader, out io.Writer, yes bool, what, name string) error {
+	return confirm(in, out, yes, what, "\nType "+name+" to continue: ", func(answer string) bool { return answer == name })
+}
+
+func confirm(in io.Reader, out io.Writer, yes bool, what, prompt string, agrees func(answer string) bool) error {
 	if yes {
 		return nil
 	}
 	if !IsTerminal(in) {
-		return errNeedsYes(what)
+		return Usagef("about to %s: pass --yes to do it without being asked", what)
 	}
-	fmt.Fprintf(out, "About to %s.\nType %s to continue: ", what, name)
-	if line, _ := bufio.NewReader(in).ReadString('\n'); strings.TrimSpace(line) != name {
+	fmt.Fprintf(out, "About to %s.%s", what, prompt)
+	if line, _ := bufio.NewReader(in).ReadString('\n'); !agrees(strings.TrimSpace(line)) {
 		return errDeclined
 	}
 	return nil
-}
-
-func errNeedsYes(what string) error {
-	return Usagef("about to %s: pass --yes to do it without being asked", what)
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"os"
 	"strings"
 
@@ -35,9 +34,7 @@ func ReadToken(flag, file string) (string, error) {
 	}
 	token := access.TrimToken(string(b))
 	if token == "" || strings.ContainsAny(token, " \r\n") {
-		return "", Usagef("%s %s: %w", flag, file, errNoToken)
+		return "", Usagef("%s %s: it must contain exactly one token", flag, file)
 	}
 	return token, nil
 }
-
-var errNoToken = fmt.Errorf("it must contain exactly one token")

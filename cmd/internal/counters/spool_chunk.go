@@ -128,44 +128,29 @@ type chunkReader struct {
 	at    encodedCounter
 	place place
 
-	from io.Reader
-	// unread is the part of buffer after the current counter.
-	buffer, unread []byte
+	from *bufio.Reader
 }
 
 func newChunkReader(from io.Reader) *chunkReader {
-	return &chunkReader{from: from, buffer: make([]byte, spoolBufferBytes)}
+	return &chunkReader{from: bufio.NewReaderSize(from, spoolBufferBytes)}
 }
 
 // next moves to the next counter. It returns io.EOF after the last.
 func (r *chunkReader) next() error {
-	if err := r.fill(spooledHeadBytes); err != nil {
+	head, err := r.from.Peek(spooledHeadBytes)
+	if len(head) == 0 && errors.Is(err, io.EOF) {
 		return err
 	}
-	size := encodedCounter(r.unread).size()
-	if err := r.fill(size); err != nil {
-		return err
+	if err == nil {
+		size := encodedCounter(head).size()
+		r.at = slices.Grow(r.at[:0], size)[:size]
+		_, err = io.ReadFull(r.from, r.at)
 	}
-	r.at, r.unread = r.unread[:size], r.unread[size:]
-	r.place = r.at.place()
-	return nil
-}
-
-// fill reads until unread has at least the given size. It returns io.EOF only if no byte is left.
-func (r *chunkReader) fill(size int) error {
-	if len(r.unread) >= size {
-		return nil
-	}
-	if size > len(r.buffer) {
-		r.buffer = make([]byte, size)
-	}
-	kept := copy(r.buffer, r.unread)
-	n, err := io.ReadAtLeast(r.from, r.buffer[kept:], size-kept)
-	r.unread = r.buffer[:kept+n]
-	if err != nil && (len(r.unread) > 0 || !errors.Is(err, io.EOF)) {
+	if err != nil {
 		return errors.New("the temporary file cannot be read: " + err.Error()) // not io.EOF, which ends the chunk
 	}
-	return err
+	r.place = r.at.place()
+	return nil
 }
 
 func (r *chunkReader) precedes(other *chunkReader) bool {

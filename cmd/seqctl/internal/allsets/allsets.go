@@ -64,7 +64,7 @@ func Ask(ctx context.Context, a *app.App) (*View, error) {
 	if v, err = ask(ctx, a); err != nil {
 		return v, err
 	}
-	v.addProblems(health.MissingProblems(health.ConfirmedMissing(suspected, v.missingRanges())))
+	v.addProblems(health.MissingProblems(health.ConfirmedMissing(suspected, v.missingRanges()))...)
 	return v, nil
 }
 
@@ -190,18 +190,23 @@ func (v *View) addListed(ctx context.Context, a *app.App, rep *seqpb.StatusReply
 	slices.SortFunc(rep.Sets, func(x, y *seqpb.SetStatus) int { return strings.Compare(x.Name, y.Name) })
 }
 
-// addProblems adds critical problems that no single Set's status shows.
-func (v *View) addProblems(problems []health.Problem) {
-	// List a lost quorum first, because it may explain why other Sets cannot be queried.
+// addProblems adds critical problems that no single Set's status shows. They follow a lost quorum, because that may
+// explain why other Sets cannot be queried.
+func (v *View) addProblems(problems ...health.Problem) {
+	for _, p := range slices.Backward(problems) {
+		v.insertAfter(p, health.NoQuorum, health.NoLeader)
+	}
+}
+
+// insertAfter puts p behind the last problem that has one of the kinds, or else first.
+func (v *View) insertAfter(p health.Problem, kinds ...health.Kind) {
 	at := 0
-	for i, p := range v.Advice {
-		if p.Kind == health.NoQuorum || p.Kind == health.NoLeader {
+	for i, other := range v.Advice {
+		if slices.Contains(kinds, other.Kind) {
 			at = i + 1
 		}
 	}
-	for _, p := range slices.Backward(problems) {
-		v.Advice, v.Problems = slices.Insert(v.Advice, at, p), slices.Insert(v.Problems, at, p.String())
-	}
+	v.Advice, v.Problems = slices.Insert(v.Advice, at, p), slices.Insert(v.Problems, at, p.String())
 }
 
 // Moves returns the migrations that have not ended. It tries each server once.

@@ -27,9 +27,9 @@ func (v *View) explainSilence(rep *seqpb.StatusReply, directoryErr error) {
 	switch {
 	case v.unlisted != nil && rep.MapVersion > 1:
 		directory.What += " and other Sets are not shown"
-		v.addProblems([]health.Problem{directory})
+		v.addProblems(directory)
 	case directoryErr != nil && len(rep.Sets) > 1 && !directoryIsSilent:
-		v.addProblems([]health.Problem{directory})
+		v.addProblems(directory)
 	}
 }
 
@@ -57,11 +57,5 @@ func (v *View) replaceProblems(p health.Problem) {
 		}
 	}
 	// The silent Sets keep their order, after the lost quorums and before all other problems.
-	at := 0
-	for i, other := range v.Advice {
-		if other.Kind == health.NoQuorum || other.Kind == health.NoLeader || other.Kind == health.SetUnreachable {
-			at = i + 1
-		}
-	}
-	v.Advice, v.Problems = slices.Insert(v.Advice, at, p), slices.Insert(v.Problems, at, p.String())
+	v.insertAfter(p, health.NoQuorum, health.NoLeader, health.SetUnreachable)
 }

@@ -38,11 +38,8 @@ var Question = AdminCall{Repeatable: true, Interrupted: "nothing was changed: ru
 // Do is a function that makes an admin call on a connection to one node.
 type Do = func(context.Context, *rpc.AdminConn) (*seqpb.Refusal, error)
 
-// Keep this constraint unchanged: it appears in the public signatures of Ask and AskOnce.
-type refusable interface{ GetRefusal() *seqpb.Refusal }
-
 // Ask sends a unary admin request to the leader and returns the reply.
-func Ask[Q any, R refusable](ctx context.Context, a *App, how AdminCall, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
+func Ask[Q any, R leaderconn.Reply](ctx context.Context, a *App, how AdminCall, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	how.Repeatable = rpc.RetryOf(q).Safe()
 	err = a.Admin(ctx, how, rpc.ForwardUnary(&r, call, q))
 	return r, err
@@ -54,7 +51,7 @@ const hungRedirect = time.Second
 
 // AskOnce sends an admin request to a working node among addrs, and follows redirects to the leader.
 // Unlike Ask, it goes through the addresses only once. The timeout begins when the node has been found.
-func AskOnce[Q any, R refusable](ctx context.Context, a *App, addrs []string, within time.Duration, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
+func AskOnce[Q any, R leaderconn.Reply](ctx context.Context, a *App, addrs []string, within time.Duration, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	f := leaderconn.New(a.Dialer.Admin)
 	defer f.Close()
 	addrs = a.adminNodeFirst(ctx, addrs)

@@ -3,6 +3,7 @@ package app
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -51,16 +52,19 @@ func Group(c *cobra.Command, below ...*cobra.Command) *cobra.Command {
 	return c
 }
 
-// One returns a validator that requires exactly one non-empty argument. Its error message is "want
-// " + what.
-func One(what string) cobra.PositionalArgs {
+// Arguments returns a validator that requires from least to most arguments, none of them empty. Its error
+// message is "want " + what.
+func Arguments(least, most int, what string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
-		if len(args) != 1 || args[0] == "" {
+		if len(args) < least || len(args) > most || slices.Contains(args, "") {
 			return cli.Usagef("want %s", what)
 		}
 		return nil
 	}
 }
+
+// One is Arguments for exactly one.
+func One(what string) cobra.PositionalArgs { return Arguments(1, 1, what) }
 
 // OneNode requires exactly one node name as argument.
 var OneNode = One("the name of one node: see seqctl nodes")

@@ -27,6 +27,20 @@ func (a *App) AsJSON(v any) bool {
 	return true
 }
 
+// Result prints a command's result: v in JSON output, and otherwise the formatted text.
+func (a *App) Result(v any, format string, args ...any) {
+	if !a.AsJSON(v) {
+		fmt.Fprintf(&a.Out, format, args...)
+	}
+}
+
+// ResultRow is like Result for one row of a table.
+func (a *App) ResultRow(v any, t *Table, cells ...any) {
+	if !a.AsJSON(v) {
+		t.Row(cells...)
+	}
+}
+
 // escapeControls escapes the control characters that JSON allows in a string, but on which some
 // terminals act.
 func escapeControls(text []byte) []byte {

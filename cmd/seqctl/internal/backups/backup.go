@@ -12,13 +12,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/backupstream"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/operations"
 	"github.com/seqsvr/seqsvr/internal/brief"
-	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
@@ -84,12 +82,6 @@ func backupDir(ctx context.Context, a *app.App, path, dir string) error {
 	return nil
 }
 
-func fetchBackup(ctx context.Context, a *app.App, s *answers.Set, q *seqpb.BackupRequest, w io.Writer) error {
-	return operations.AtSet(ctx, a, s, func(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
-		return backupstream.Fetch(ctx, conn, q, w)
-	})
-}
-
 // backupSets saves every Set that it can, and then reports the others.
 func backupSets(ctx context.Context, a *app.App, file, only string) error {
 	found, err := allsets.AwaitLeaders(ctx, a, only)
@@ -124,7 +116,7 @@ func backupSet(ctx context.Context, a *app.App, s *answers.Set, path string) err
 	if s.Closed != "" {
 		return errors.New("it is closed, so its counters may be missing or stale: recover or reopen it first")
 	}
-	return deliver(ctx, a, path, func(w io.Writer) error { return fetchBackup(ctx, a, s, &seqpb.BackupRequest{}, w) })
+	return deliver(ctx, a, path, func(w io.Writer) error { return operations.FetchBackup(ctx, a, s, &seqpb.BackupRequest{}, w) })
 }
 
 func describe(c *recovery.Copy) backupJSON {

@@ -3,7 +3,6 @@ package backups
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/operations"
 	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
@@ -41,13 +39,10 @@ func (r *restoring) setsWithKeys(ctx context.Context) (map[string]string, error)
 	holders := map[string]string{}
 	for i := range r.sets {
 		s := &r.sets[i]
-		stream, w := io.Pipe()
-		go func() { w.CloseWithError(fetchBackup(ctx, r.App, s, &seqpb.BackupRequest{Transient: true}, w)) }()
-		_, err := backup.Read(stream, func(c backup.Counter) error {
+		_, err := operations.EachCounter(ctx, r.App, s, func(c backup.Counter) error {
 			holders[c.Space.Name] = s.Name
 			return nil
 		})
-		stream.Close()
 		if err != nil {
 			return nil, fmt.Errorf("set %s: %w", s.Name, app.OneLine(err))
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/operations"
 	"github.com/seqsvr/seqsvr/internal/brief"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
@@ -91,7 +92,7 @@ func (r *restoring) spares(ctx context.Context, s *answers.Set, target recovery.
 			return nil, fmt.Errorf("%w: set TMPDIR to a writable directory", err)
 		}
 		path = f.Name()
-		if err := errors.Join(fetchBackup(ctx, r.App, s, &seqpb.BackupRequest{Transient: true}, f), f.Close()); err != nil {
+		if err := errors.Join(operations.FetchBackup(ctx, r.App, s, &seqpb.BackupRequest{Transient: true}, f), f.Close()); err != nil {
 			return nil, err
 		}
 		return recovery.ReadNamed(ctx, path, r.Err)

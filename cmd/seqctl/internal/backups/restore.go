@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/numbers"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/operations"
@@ -87,12 +87,7 @@ peak rate of the busiest key (at least 10,000). A key that grew by more repeats 
 		Example: `  seqctl restore --merge /backups/chat.seqbackup
   seqctl restore --merge s3://backups/chat
   seqctl restore --merge chat.seqbackup.s1 chat.seqbackup.s2 --yes`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return cli.Usagef("want the files that seqctl backup has written")
-			}
-			return nil
-		},
+		Args: app.Arguments(1, math.MaxInt, "the files that seqctl backup has written"),
 		RunE: r.run,
 	}
 	c.Flags().Var(&r.margin, "margin", "restore margin: the amount added to every counter in the backup")

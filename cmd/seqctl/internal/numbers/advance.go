@@ -88,13 +88,10 @@ is audited. If the space limits jumps (seqctl space set --max-jump), --force ove
 				r := results[0]
 				j := advanceJSON{Key: keys[0].Text(), Before: r.Before, Current: r.Current}
 				j.count(&r)
-				if a.AsJSON(j) {
-					return nil
-				}
 				if r.Raised() {
-					fmt.Fprintf(&a.Out, "%s  raised from %d to %d\n", app.KeyText(j.Key), j.Before, j.Current)
+					a.Result(j, "%s  raised from %d to %d\n", app.KeyText(j.Key), j.Before, j.Current)
 				} else {
-					fmt.Fprintf(&a.Out, "%s  unchanged, it is at %d\n", app.KeyText(j.Key), j.Current)
+					a.Result(j, "%s  unchanged, it is at %d\n", app.KeyText(j.Key), j.Current)
 				}
 				return nil
 			})

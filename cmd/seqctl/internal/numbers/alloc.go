@@ -83,10 +83,7 @@ func printAllocs(a *app.App, results []client.Result) error {
 	t := app.NewTable("KEY", ">FIRST", ">LAST", ">COUNT", ">PREV", "?NOTE")
 	err := app.Each(a, results, func(r client.Result) error { return r.Err }, func(_ int, r client.Result) {
 		j := answers.AllocatedOf(&r)
-		if a.AsJSON(j) {
-			return
-		}
-		t.Row(app.KeyText(j.Key), j.First, r.Last(), j.Count, j.Prev, noteOf(j))
+		a.ResultRow(j, t, app.KeyText(j.Key), j.First, r.Last(), j.Count, j.Prev, noteOf(j))
 	})
 	a.PrintTable(t)
 	return err

@@ -1,23 +1,16 @@
 package numbers
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"slices"
-	"sync"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/backupstream"
 	"github.com/seqsvr/seqsvr/cmd/internal/counters"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/operations"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
-	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // eachStored visits every counter once, in a backup stream of the Set that owns it. It returns the value of keys
@@ -30,7 +23,7 @@ func (ex *exporting) eachStored(ctx context.Context, visit func(backup.Counter) 
 	}
 	owners := newOwners(before)
 	for i := range before {
-		meta, err := eachOfSet(ctx, a, &before[i], func(c backup.Counter) error {
+		meta, err := operations.EachCounter(ctx, a, &before[i], func(c backup.Counter) error {
 			if owner, err := owners.of(c); err != nil || owner != i {
 				return err
 			}
@@ -54,22 +47,6 @@ func (ex *exporting) eachStored(ctx context.Context, visit func(backup.Counter) 
 		return 0, errKeysMoving
 	}
 	return floor, nil
-}
-
-func eachOfSet(ctx context.Context, a *app.App, set *answers.Set, visit func(backup.Counter) error) (*state.Meta, error) {
-	var fetch sync.WaitGroup
-	var fetchErr error
-	r, w := io.Pipe()
-	fetch.Go(func() {
-		fetchErr = operations.AtSet(ctx, a, set, func(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
-			return backupstream.Fetch(ctx, conn, &seqpb.BackupRequest{Transient: true}, w)
-		})
-		w.CloseWithError(fetchErr)
-	})
-	summary, err := backup.Read(r, visit)
-	r.CloseWithError(err)
-	fetch.Wait()
-	return summary.Meta, cmp.Or(fetchErr, err)
 }
 
 // addUnlisted counts the counters of the exported spaces that the key list lacks. With --all, it exports

@@ -45,7 +45,7 @@ no cluster. Each run uses up a worker number, so generate many IDs in one run.`,
   seqctl id new timeslot --time 2026-09-15T10:00:00+08:00 -n 100
   seqctl id new segment --name orders --above 5000000
   seqctl id new uuid7`,
-		Args:      oneIDKind,
+		Args:      app.One("one kind, of " + strings.Join(idkinds.Names(), ", ") + ": see seqctl id new --help"),
 		ValidArgs: idkinds.Names(),
 		RunE: func(c *cobra.Command, args []string) error {
 			kind, err := idkinds.Of(args[0])
@@ -64,13 +64,6 @@ no cluster. Each run uses up a worker number, so generate many IDs in one run.`,
 	c.Flags().StringVar(&f.conversation, "conversation", "", "conversation of the message for session")
 	c.Flags().Uint64Var(&f.above, "above", 0, "for segment: start an unused generator above this number, such as the largest existing ID")
 	return c
-}
-
-func oneIDKind(c *cobra.Command, args []string) error {
-	if len(args) != 1 {
-		return cli.Usagef("want one kind, of %s: see %s --help", strings.Join(idkinds.Names(), ", "), c.CommandPath())
-	}
-	return nil
 }
 
 // tableMax limits the IDs in table output, which is buffered in memory until it is printed.
@@ -130,12 +123,7 @@ func idParseCommand(a *app.App) *cobra.Command {
 		Short: "Validate an ID and show its fields, without contacting a server",
 		Example: `  seqctl id parse session BD8U-FCOJ-LDC5-L789
   seqctl id parse snowflake 1541815603606036480 --output json`,
-		Args: func(c *cobra.Command, args []string) error {
-			if len(args) != 2 {
-				return cli.Usagef("want a kind and an id: see %s --help", c.CommandPath())
-			}
-			return nil
-		},
+		Args:      app.Arguments(2, 2, "a kind and an id: see seqctl id parse --help"),
 		ValidArgs: idkinds.Names(),
 		RunE: func(_ *cobra.Command, args []string) error {
 			kind, err := idkinds.Of(args[0])
@@ -168,10 +156,7 @@ func printID(a *app.App, t *app.Table, kind idkinds.Kind, text string) error {
 	if err != nil {
 		return cli.Usage(err)
 	}
-	if a.AsJSON(id) {
-		return nil
-	}
-	t.Row(id.Id, id.Time, textOf(id.Worker), textOf(id.Node), textOf(id.Sequence), textOf(id.ConversationType), textOf(id.Conversation))
+	a.ResultRow(id, t, id.Id, id.Time, textOf(id.Worker), textOf(id.Node), textOf(id.Sequence), textOf(id.ConversationType), textOf(id.Conversation))
 	return nil
 }
 

@@ -30,10 +30,7 @@ func CurrentCommand(a *app.App) *cobra.Command {
 					return app.Failed(err)
 				}
 				return app.Each(a, rs, func(r client.Reading) error { return r.Err }, func(_ int, r client.Reading) {
-					if a.AsJSON(answers.CurrentOf(&r)) {
-						return
-					}
-					t.Row(app.KeyText(r.Key.Text()), r.Current)
+					a.ResultRow(answers.CurrentOf(&r), t, app.KeyText(r.Key.Text()), r.Current)
 				})
 			})
 			a.PrintTable(t)
@@ -91,10 +88,7 @@ func DiffCommand(a *app.App) *cobra.Command {
 				}
 				return app.Each(a, ds, func(d client.Difference) error { return d.Err }, func(_ int, r client.Difference) {
 					d := answers.DifferenceOf(&r)
-					if a.AsJSON(d) {
-						return
-					}
-					t.Row(app.KeyText(d.Key), d.Last, d.Current, d.Missing, missingNote(&d))
+					a.ResultRow(d, t, app.KeyText(d.Key), d.Last, d.Current, d.Missing, missingNote(&d))
 				})
 			})
 			a.PrintTable(t)

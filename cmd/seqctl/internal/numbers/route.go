@@ -43,11 +43,9 @@ warns, and shows only its route.`,
 				if unread != nil {
 					warn(a, "the key's numbers could not be read: %v", app.OneLine(unread))
 				}
-				if j.Owner = answers.OwnerOf(keys[0], r); a.AsJSON(j) {
-					return nil
-				}
+				j.Owner = answers.OwnerOf(keys[0], r)
 				t := app.NewTable("KEY", "SET", ">SECTION", ">EPOCH", "OWNER", "ADDR", ">VERSION", ">CURRENT", ">MAX_SEQ")
-				t.Row(app.KeyText(j.Key), r.Set, r.Section, r.Epoch, a.BadIf(r.Owner == "", cmp.Or(r.Owner, "none")), r.Addr, r.Version,
+				a.ResultRow(j, t, app.KeyText(j.Key), r.Set, r.Section, r.Epoch, a.BadIf(r.Owner == "", cmp.Or(r.Owner, "none")), r.Addr, r.Version,
 					numberText(j.Current), numberText(j.MaxSeq))
 				a.PrintTable(t)
 				return nil

@@ -111,8 +111,6 @@ func (x *cutoverCommand) disconnect(ctx context.Context, j *cutoverJSON, redisWo
 			return fmt.Errorf("the cutover has ended, but its cleanup failed: %w", err)
 		}
 	}
-	if !x.AsJSON(j) {
-		fmt.Fprintln(&x.Out, "The cutover has ended; seqsvr no longer uses Redis. Take a backup now.")
-	}
+	x.Result(j, "The cutover has ended; seqsvr no longer uses Redis. Take a backup now.\n")
 	return nil
 }

@@ -35,11 +35,8 @@ If it is interrupted, the drain continues; run it again to follow the progress.`
 				return err
 			}
 			j := d.total()
-			if a.AsJSON(j) {
-				return nil
-			}
 			t := app.NewTable("NODE", ">MOVED", ">MS", ">LOST")
-			t.Row(j.Node, j.Moved, j.MS, a.BadIf(j.Lost > 0, j.Lost))
+			a.ResultRow(j, t, j.Node, j.Moved, j.MS, a.BadIf(j.Lost > 0, j.Lost))
 			a.PrintTable(t)
 			return nil
 		},
@@ -116,9 +113,7 @@ func UndrainCommand(a *app.App) *cobra.Command {
 			if err := atSetOf(c.Context(), a, args[0], app.AdminCall{Repeatable: rpc.RetryOf(q).Safe()}, undrain); err != nil {
 				return err
 			}
-			if !a.AsJSON(answers.Undrained{Node: args[0]}) {
-				fmt.Fprintf(&a.Out, "%s takes sections again\n", args[0])
-			}
+			a.Result(answers.Undrained{Node: args[0]}, "%s takes sections again\n", args[0])
 			return nil
 		},
 	}

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 
+	"github.com/seqsvr/seqsvr/cmd/internal/backupstream"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/internal/brief"
@@ -14,7 +16,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // AllSets returns the status of all Sets. It waits until each Set is bootstrapped and has a leader,
@@ -97,9 +102,9 @@ func AtSet(ctx context.Context, a *app.App, s *answers.Set, do app.Do) error {
 }
 
 // atLeaderOf runs an admin call on the leader of one of the cluster's Sets.
-func atLeaderOf(ctx context.Context, a *app.App, cluster *allsets.View, s *answers.Set, do app.Do) error {
+func atLeaderOf(ctx context.Context, a *app.App, cluster *allsets.View, s *answers.Set, how app.AdminCall, do app.Do) error {
 	if len(cluster.Sets) == 1 { // The server forwards the call, so seqctl need not reach the stores.
-		return a.Admin(ctx, app.AdminCall{}, do)
+		return a.Admin(ctx, how, do)
 	}
 	return AtSet(ctx, a, s, do)
 }
@@ -134,4 +139,26 @@ func storeAddrs(s *answers.Set) (addrs []string) {
 		addrs = append(addrs, s.Stores[i].Addr)
 	}
 	return addrs
+}
+
+// FetchBackup writes a Set's backup to w.
+func FetchBackup(ctx context.Context, a *app.App, s *answers.Set, q *seqpb.BackupRequest, w io.Writer) error {
+	return AtSet(ctx, a, s, func(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
+		return backupstream.Fetch(ctx, conn, q, w)
+	})
+}
+
+// EachCounter visits the counters that a Set has stored, and returns its metadata.
+func EachCounter(ctx context.Context, a *app.App, s *answers.Set, visit func(backup.Counter) error) (*state.Meta, error) {
+	var fetch sync.WaitGroup
+	var fetchErr error
+	r, w := io.Pipe()
+	fetch.Go(func() {
+		fetchErr = FetchBackup(ctx, a, s, &seqpb.BackupRequest{Transient: true}, w)
+		w.CloseWithError(fetchErr)
+	})
+	summary, err := backup.Read(r, visit)
+	r.CloseWithError(err)
+	fetch.Wait()
+	return summary.Meta, cmp.Or(fetchErr, err)
 }

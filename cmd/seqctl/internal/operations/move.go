@@ -188,7 +188,7 @@ func runMove(ctx context.Context, a *app.App, q *seqpb.SetMoveRequest) (*seqpb.M
 		return m, err
 	}
 	warnOfMove(a, m)
-	return followMove(ctx, a, m)
+	return awaitMove(ctx, a, m, true)
 }
 
 // requestMove starts a migration, or makes a dry run.
@@ -214,10 +214,8 @@ func startMove(ctx context.Context, a *app.App, q *seqpb.SetMoveRequest) error {
 		return err
 	}
 	warnOfMove(a, m)
+	printMoves(a, m)
 	j := answers.MoveOf(m)
-	if !a.AsJSON(j) {
-		printMoves(a, []answers.Move{j})
-	}
 	if !q.DryRun && j.State != answers.MoveDone {
 		return fmt.Errorf("move %s was aborted: %s: %s stays with set %s; see seqctl set list, and move the rest again",
 			j.ID, cmp.Or(j.Reason, "no reason given"), cmp.Or(brief.Ranges(j.Moved), "nothing"), j.To)
@@ -230,10 +228,6 @@ func startMove(ctx context.Context, a *app.App, q *seqpb.SetMoveRequest) error {
 }
 
 const movePoll = 200 * time.Millisecond
-
-func followMove(ctx context.Context, a *app.App, m *seqpb.MoveStatus) (*seqpb.MoveStatus, error) {
-	return awaitMove(ctx, a, m, true)
-}
 
 // awaitMove returns the status with which a migration ends. If visible is false, it shows the migration's progress
 // only once that has lasted for a second.
@@ -289,12 +283,7 @@ func setStatusCommand(a *app.App) *cobra.Command {
 		Example: `  seqctl set status
   seqctl set status 3
   seqctl set status --output json`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) > 1 {
-				return cli.Usagef("want the id of one move, or none: see seqctl set status")
-			}
-			return nil
-		},
+		Args: app.Arguments(0, 1, "the id of one move, or none: see seqctl set status"),
 		RunE: func(c *cobra.Command, args []string) error {
 			var id uint64
 			if len(args) == 1 {
@@ -310,17 +299,7 @@ func setStatusCommand(a *app.App) *cobra.Command {
 			if id != 0 && len(moves) == 0 {
 				return fmt.Errorf("there is no move %d, or it ended long ago: see seqctl set status", id)
 			}
-			rows := make([]answers.Move, len(moves))
-			for i, m := range moves {
-				rows[i] = answers.MoveOf(m)
-			}
-			if !a.JSON() {
-				printMoves(a, rows)
-				return nil
-			}
-			for _, r := range rows {
-				a.AsJSON(r)
-			}
+			printMoves(a, moves...)
 			return nil
 		},
 	}
@@ -370,10 +349,7 @@ A migration to a destroyed Set stays "aborting", because the target cannot confi
 			if err != nil {
 				return err
 			}
-			j := answers.MoveOf(rep.GetMove())
-			if !a.AsJSON(j) {
-				printMoves(a, []answers.Move{j})
-			}
+			printMoves(a, rep.GetMove())
 			return nil
 		},
 	}
@@ -382,10 +358,10 @@ A migration to a destroyed Set stays "aborting", because the target cannot confi
 	return c
 }
 
-func printMoves(a *app.App, moves []answers.Move) {
+func printMoves(a *app.App, moves ...*seqpb.MoveStatus) {
 	t := app.NewTable("MOVE", "FROM", "TO", "STATE", ">KEYS", ">OF", ">PARTS", ">FROZEN MS", ">KEYS/S", ">LEFT", "RANGES", "?WHY")
-	for i := range moves {
-		m := &moves[i]
+	for _, said := range moves {
+		m := answers.MoveOf(said)
 		left, rate, total := "-", "-", "-"
 		if m.ETASeconds > 0 {
 			left = fmt.Sprintf("%.0fs", m.ETASeconds)
@@ -400,7 +376,7 @@ func printMoves(a *app.App, moves []answers.Move) {
 		if id == "0" {
 			id = "-"
 		}
-		t.Row(id, m.From, m.To, a.BadIf(m.State == answers.MoveAborted || m.Reason != "", m.State), m.Keys, total, m.Parts,
+		a.ResultRow(m, t, id, m.From, m.To, a.BadIf(m.State == answers.MoveAborted || m.Reason != "", m.State), m.Keys, total, m.Parts,
 			fmt.Sprintf("%.0f", m.FrozenMS), rate, left, brief.Ranges(m.Ranges), m.Reason)
 	}
 	a.PrintTable(t)

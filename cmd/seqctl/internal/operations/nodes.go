@@ -92,22 +92,17 @@ func printNodes(a *app.App, j *answers.Status) {
 		s := &all[i]
 		for k := range s.Stores {
 			n := &s.Stores[k]
-			if a.AsJSON(storeRow{n.ID, tierStore, s.Name, n.Addr, n.Role, n.RaftAddr, n.Voter, n.Applied, n.Unreachable, n.Version}) {
-				continue
-			}
-			t.Row(n.ID, tierStore, s.Name, n.Addr, storeState(a, n), "", n.Version)
+			a.ResultRow(storeRow{n.ID, tierStore, s.Name, n.Addr, n.Role, n.RaftAddr, n.Voter, n.Applied, n.Unreachable, n.Version},
+				t, n.ID, tierStore, s.Name, n.Addr, storeState(a, n), "", n.Version)
 		}
 		for k := range s.Allocs {
 			n := &s.Allocs[k]
-			if a.AsJSON(ownerRow{n.ID, TierAlloc, s.Name, n.Addr, n.State, n.Sections, n.LeaseMS, n.Version}) {
-				continue
-			}
-			t.Row(n.ID, TierAlloc, s.Name, n.Addr, allocState(a, n.State), n.Sections, n.Version)
+			a.ResultRow(ownerRow{n.ID, TierAlloc, s.Name, n.Addr, n.State, n.Sections, n.LeaseMS, n.Version},
+				t, n.ID, TierAlloc, s.Name, n.Addr, allocState(a, n.State), n.Sections, n.Version)
 		}
 		for _, n := range s.Lost {
-			if !a.AsJSON(ownerRow{ID: n.ID, Tier: TierAlloc, Set: s.Name, Addr: n.Addr, State: health.Lost}) {
-				t.Row(n.ID, TierAlloc, s.Name, n.Addr, allocState(a, health.Lost), 0, "")
-			}
+			a.ResultRow(ownerRow{ID: n.ID, Tier: TierAlloc, Set: s.Name, Addr: n.Addr, State: health.Lost},
+				t, n.ID, TierAlloc, s.Name, n.Addr, allocState(a, health.Lost), 0, "")
 		}
 	}
 	a.PrintTable(t)
@@ -195,7 +190,7 @@ func removeAlloc(ctx context.Context, a *app.App, node string) error {
 		if !slices.ContainsFunc(j.Sets[i].Lost, func(n answers.LostAlloc) bool { return n.ID == node }) {
 			continue
 		}
-		return atLeaderOf(ctx, a, j, &j.Sets[i], remove)
+		return atLeaderOf(ctx, a, j, &j.Sets[i], app.AdminCall{}, remove)
 	}
 	const absent = "there is no lost AllocSvr %q: see seqctl nodes; a running one leaves the cluster when it is stopped"
 	return errNoSuchNode(j, node, fmt.Errorf(absent, node))

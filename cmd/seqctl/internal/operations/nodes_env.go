@@ -52,9 +52,8 @@ file of seqsvr init. A member that is down stays. seqsvr init --set gives the fi
 			if err := cli.WriteAdminEnv(args[0], servers); err != nil {
 				return err
 			}
-			if !a.AsJSON(map[string][]string{"servers": kept, "dropped": dropped}) {
-				fmt.Fprintf(&a.Out, "kept %s; dropped %s\n", strings.Join(kept, ","), cmp.Or(strings.Join(dropped, ","), "none"))
-			}
+			a.Result(map[string][]string{"servers": kept, "dropped": dropped},
+				"kept %s; dropped %s\n", strings.Join(kept, ","), cmp.Or(strings.Join(dropped, ","), "none"))
 			return nil
 		},
 	}

@@ -54,11 +54,9 @@ func moveLeader(ctx context.Context, a *app.App, node string) error {
 	}
 	var rep *seqpb.MoveLeaderReply
 	move := rpc.ForwardUnary(&rep, (*rpc.AdminConn).MoveLeader, &seqpb.MoveLeaderRequest{Store: node})
-	if err := atLeaderOf(ctx, a, j, &j.Sets[i], move); err != nil {
+	if err := atLeaderOf(ctx, a, j, &j.Sets[i], app.AdminCall{}, move); err != nil {
 		return err
 	}
-	if !a.AsJSON(leaderJSON{j.Sets[i].Name, node}) {
-		fmt.Fprintf(&a.Out, "%s leads Set %s\n", node, j.Sets[i].Name)
-	}
+	a.Result(leaderJSON{j.Sets[i].Name, node}, "%s leads Set %s\n", node, j.Sets[i].Name)
 	return nil
 }

@@ -39,9 +39,7 @@ func runRemoval(a *app.App, remove func(context.Context, *app.App, string) error
 		if err := remove(c.Context(), a, args[0]); err != nil {
 			return err
 		}
-		if !a.AsJSON(map[string]any{"node": args[0], "removed": true}) {
-			fmt.Fprintf(&a.Out, "%s removed\n", args[0])
-		}
+		a.Result(map[string]any{"node": args[0], "removed": true}, "%s removed\n", args[0])
 		return nil
 	}
 }
@@ -78,8 +76,5 @@ func removeNode(ctx context.Context, a *app.App, node string) error {
 
 func removeStoreOf(ctx context.Context, a *app.App, j *allsets.View, set int, node string) error {
 	remove := leaderconn.Within(a.Timeout, rpc.ForwardUnary(new(*seqpb.StoreChangeReply), (*rpc.AdminConn).RemoveStore, &seqpb.RemoveStoreRequest{Id: node}))
-	if len(j.Sets) == 1 { // The server forwards the call, so seqctl need not reach the stores.
-		return a.Admin(ctx, app.AdminCall{Interrupted: "the change may still complete: see seqctl nodes"}, remove)
-	}
-	return AtSet(ctx, a, &j.Sets[set], remove)
+	return atLeaderOf(ctx, a, j, &j.Sets[set], app.AdminCall{Interrupted: "the change may still complete: see seqctl nodes"}, remove)
 }

@@ -40,10 +40,9 @@ moves are decided; seqctl status and watch show them happen.`,
 			if err != nil {
 				return err
 			}
-			if a.AsJSON(answers.RebalancedOf(rep, dryRun)) {
-				return nil
+			if !a.AsJSON(answers.RebalancedOf(rep, dryRun)) {
+				printPlan(a, rep, dryRun)
 			}
-			printPlan(a, rep, dryRun)
 			return nil
 		},
 	}

@@ -1,9 +1,6 @@
 package operations
 
 import (
-	"context"
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
@@ -39,23 +36,16 @@ costs callers about half a second of throughput.`,
 		Args: app.OneNode,
 		RunE: func(c *cobra.Command, args []string) error {
 			node := args[0]
-			rep, err := restart(c.Context(), a, node)
-			if err != nil {
+			how := app.AdminCall{Lasts: true, Interrupted: node + " may still restart: see seqctl nodes"}
+			var rep *seqpb.RestartReply
+			restart := rpc.ForwardUnary(&rep, (*rpc.AdminConn).Restart, &seqpb.RestartRequest{Node: node})
+			if err := atSetOf(c.Context(), a, node, how, restart); err != nil {
 				return err
 			}
-			if a.AsJSON(restartJSON{node, rep.Ms, rep.Moved, rep.Lost, rep.Version}) {
-				return nil
-			}
 			t := app.NewTable("NODE", ">MS", ">MOVED", ">LOST", "VERSION")
-			t.Row(node, rep.Ms, rep.Moved, a.BadIf(rep.Lost > 0, rep.Lost), rep.Version)
+			a.ResultRow(restartJSON{node, rep.Ms, rep.Moved, rep.Lost, rep.Version}, t, node, rep.Ms, rep.Moved, a.BadIf(rep.Lost > 0, rep.Lost), rep.Version)
 			a.PrintTable(t)
 			return nil
 		},
 	}
-}
-
-func restart(ctx context.Context, a *app.App, node string) (rep *seqpb.RestartReply, err error) {
-	how := app.AdminCall{Lasts: true, Interrupted: fmt.Sprintf("%s may still restart: see seqctl nodes", node)}
-	err = atSetOf(ctx, a, node, how, rpc.ForwardUnary(&rep, (*rpc.AdminConn).Restart, &seqpb.RestartRequest{Node: node}))
-	return rep, err
 }

@@ -195,9 +195,7 @@ func changeSets[Q any](ctx context.Context, a *app.App, name, done string, call 
 	if err != nil {
 		return err
 	}
-	if !a.AsJSON(setChangeJSON{name, rep.MapVersion}) {
-		fmt.Fprintf(&a.Out, "%s\nset map version %d\n", done, rep.MapVersion)
-	}
+	a.Result(setChangeJSON{name, rep.MapVersion}, "%s\nset map version %d\n", done, rep.MapVersion)
 	return nil
 }
 

@@ -143,7 +143,7 @@ func (b *balancing) findSets(ctx context.Context) error {
 		if b.dryRun {
 			return fmt.Errorf("move %d is running, so a plan would be out of date: see seqctl set status", id)
 		}
-		ended, err := followMove(ctx, b.App, &seqpb.MoveStatus{Id: id, State: "waiting for its end"})
+		ended, err := awaitMove(ctx, b.App, &seqpb.MoveStatus{Id: id, State: "waiting for its end"}, true)
 		if err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -61,13 +62,8 @@ func AddSpace(ctx context.Context, a *app.App, s terms.Space) (terms.Space, erro
 	if err := requireMinVersion(ctx, a); err != nil {
 		return terms.Space{}, err
 	}
-	q := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Exact: s.Exact}}
-	q.Space.Dropped = s.Dropped
-	rep, err := app.Ask(ctx, a, spaceCall, (*rpc.AdminConn).SpaceAdd, q)
-	if err != nil {
-		return terms.Space{}, err
-	}
-	return confirmSpace(ctx, a, rep.Space)
+	q := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Exact: s.Exact, Dropped: s.Dropped}}
+	return recordSpace(ctx, a, (*rpc.AdminConn).SpaceAdd, q)
 }
 
 // SetExact turns a space's exact mode on or off, and waits until every Set has switched.
@@ -101,11 +97,25 @@ func changeSpace(ctx context.Context, a *app.App, to *seqpb.Space, setting strin
 	if _, err := UpgradedSets(ctx, a); err != nil {
 		return terms.Space{}, err
 	}
-	rep, err := app.Ask(ctx, a, spaceCall, (*rpc.AdminConn).SpaceSet, &seqpb.SpaceSetRequest{Space: to, Setting: setting})
+	return recordSpace(ctx, a, (*rpc.AdminConn).SpaceSet, &seqpb.SpaceSetRequest{Space: to, Setting: setting})
+}
+
+type spaceReply interface {
+	leaderconn.Reply
+	GetSpace() *seqpb.Space
+}
+
+// recordSpace sends a change of a space. It returns the space once the servers know the change.
+func recordSpace[Q any, R spaceReply](ctx context.Context, a *app.App, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (terms.Space, error) {
+	rep, err := app.Ask(ctx, a, spaceCall, call, q)
 	if err != nil {
 		return terms.Space{}, err
 	}
-	return confirmSpace(ctx, a, rep.Space)
+	spaces, err := status.ParseSpaces([]*seqpb.Space{rep.GetSpace()})
+	if err != nil {
+		return terms.Space{}, err
+	}
+	return spaces[0], awaitSpace(ctx, a, spaces[0])
 }
 
 // UpgradedSets returns all Sets, unless one of them is below state.MinVersion. Older servers ignore the fields
@@ -136,15 +146,6 @@ func checkVersions(all []answers.Set) error {
 		}
 	}
 	return nil
-}
-
-// confirmSpace returns the space of a reply, once the servers know it.
-func confirmSpace(ctx context.Context, a *app.App, recorded *seqpb.Space) (terms.Space, error) {
-	spaces, err := status.ParseSpaces([]*seqpb.Space{recorded})
-	if err != nil {
-		return terms.Space{}, err
-	}
-	return spaces[0], awaitSpace(ctx, a, spaces[0])
 }
 
 // awaitSpace waits until every reachable server knows the space, so that the next command can use

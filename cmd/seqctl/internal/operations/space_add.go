@@ -34,12 +34,7 @@ cannot be used again. On a terminal, the command therefore asks first.`,
   seqctl space add device:uid
   seqctl space add device:uid:1000000
   seqctl space add member:uid:18446744073709551615   # for snowflakes and other large uids`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return cli.Usagef("want one space, like inbox:name or device:uid:1000000, got %d", len(args))
-			}
-			return nil
-		},
+		Args: app.One("one space, like inbox:name or device:uid:1000000"),
 		RunE: s.run,
 	}
 	cmd.Flags().BoolVar(&s.exact, "exact", false,
@@ -63,9 +58,7 @@ func (s *spaceAdding) run(c *cobra.Command, args []string) error {
 	if space, err = AddSpace(c.Context(), s.App, space); err != nil {
 		return err
 	}
-	if !s.AsJSON(spaceOf(space)) {
-		fmt.Fprintf(&s.Out, "the cluster has %sspace %s now\n", map[bool]string{true: "the exact "}[space.Exact], space)
-	}
+	s.Result(spaceOf(space), "the cluster has %sspace %s now\n", map[bool]string{true: "the exact "}[space.Exact], space)
 	return nil
 }
 

@@ -88,10 +88,8 @@ func (d *spaceDropping) run(c *cobra.Command, args []string) error {
 	}
 	j := spaceOf(space)
 	j.Keys = keys
-	if !d.AsJSON(j) {
-		fmt.Fprintf(&d.Out, "space %s is dropped, and its counters are deleted; earlier backups still have them\n",
-			space.Name)
-	}
+	d.Result(j, "space %s is dropped, and its counters are deleted; earlier backups still have them\n",
+		space.Name)
 	return nil
 }
 
@@ -195,11 +193,7 @@ func dropSpace(ctx context.Context, a *app.App, name string, stillUnused func() 
 		return space, fmt.Errorf("%w; the space is now exact, and wholly in the first Set", err)
 	}
 	q := &seqpb.SpaceSetRequest{Space: &seqpb.Space{Name: name}, Setting: status.SettingDropped}
-	rep, err := app.Ask(ctx, a, spaceCall, (*rpc.AdminConn).SpaceSet, q)
-	if err != nil {
-		return space, err
-	}
-	return confirmSpace(ctx, a, rep.Space)
+	return recordSpace(ctx, a, (*rpc.AdminConn).SpaceSet, q)
 }
 
 // moveToFirstSet migrates the keys that the other Sets have of a space. The cluster refuses a migration for
@@ -255,7 +249,7 @@ func awaitMovesOf(ctx context.Context, a *app.App, space terms.Space) error {
 	for _, move := range moves {
 		ranges, err := allsets.RangesIn(space, move.Ranges)
 		if err == nil && len(ranges) > 0 {
-			_, err = followMove(ctx, a, move)
+			_, err = awaitMove(ctx, a, move, true)
 		}
 		if err != nil {
 			return err

@@ -41,12 +41,7 @@ workers. Give disjoint ranges to clusters whose IDs must not collide.`,
   seqctl space set conv --exact=false
   seqctl space set conv --max-jump 1000000
   seqctl space set conv --snowflake-workers 512-1023`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return cli.Usagef("want one space, and --exact or --exact=false, --max-jump or --snowflake-workers")
-			}
-			return nil
-		},
+		Args: app.One("one space, and --exact or --exact=false, --max-jump or --snowflake-workers"),
 		RunE: s.run,
 	}
 	cmd.Flags().BoolVar(&s.exact, "exact", false, "commit each allocation (true), or serve from reserved ranges (false)")
@@ -84,9 +79,7 @@ func (s *spaceSettings) run(c *cobra.Command, args []string) error {
 	if done == nil {
 		return cli.Usagef("nothing to change: give --exact or --exact=false, --max-jump or --snowflake-workers")
 	}
-	if !s.AsJSON(spaceOf(space)) {
-		fmt.Fprintf(&s.Out, "space %s %s now\n", space.Name, strings.Join(done, " and "))
-	}
+	s.Result(spaceOf(space), "space %s %s now\n", space.Name, strings.Join(done, " and "))
 	return nil
 }
 

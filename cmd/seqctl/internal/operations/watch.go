@@ -45,9 +45,7 @@ func watchRoutes(ctx context.Context, a *app.App, cl *client.Client) error {
 		now := time.Now()
 		for _, e := range changes(last, t) {
 			e.Time = now.UTC().Format(time.RFC3339Nano)
-			if !a.AsJSON(e) {
-				fmt.Fprintf(&a.Out, "%s  %s\n", now.Format("15:04:05.000"), e.text())
-			}
+			a.Result(e, "%s  %s\n", now.Format("15:04:05.000"), e.text())
 		}
 		last = t
 		if a.Out.Err != nil {

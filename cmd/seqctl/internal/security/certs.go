@@ -156,11 +156,6 @@ func writeCerts(a *app.App, at string, pem certs.PEM) error {
 	if err := files.Replace(paths[1], pem.Key, 0o600); err != nil {
 		return err
 	}
-	if a.AsJSON(map[string][]string{"files": paths}) {
-		return nil
-	}
-	for _, f := range paths {
-		fmt.Fprintln(&a.Out, f)
-	}
+	a.Result(map[string][]string{"files": paths}, "%s\n", strings.Join(paths, "\n"))
 	return nil
 }

@@ -111,9 +111,7 @@ func (p *pki) writeBundles(content []byte) error {
 }
 
 func (p *pki) report(a *app.App, next string) {
-	if !a.AsJSON(map[string][]string{"files": p.written}) {
-		fmt.Fprintln(&a.Out, strings.Join(p.written, "\n"))
-	}
+	a.Result(map[string][]string{"files": p.written}, "%s\n", strings.Join(p.written, "\n"))
 	fmt.Fprintln(a.Err, next)
 }
 

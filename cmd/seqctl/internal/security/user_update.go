@@ -2,7 +2,6 @@ package security
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -43,9 +42,7 @@ applies to open connections.`,
 			if err := updateUser(c.Context(), a, &u, fields...); err != nil {
 				return err
 			}
-			if !a.AsJSON(map[string]any{"name": u.Name, "changed": fields}) {
-				fmt.Fprintf(&a.Out, "%s updated\n", u.Name)
-			}
+			a.Result(map[string]any{"name": u.Name, "changed": fields}, "%s updated\n", u.Name)
 			return nil
 		},
 	}
