@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
-	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 )
 
 // Stats is a snapshot of a Server's counters and gauges.
@@ -248,12 +247,10 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	}
 	ch <- stepDesc
 	ch <- setDesc
-	ch <- expiry.Desc
 }
 
 // Collect implements prometheus.Collector.
 func (c collector) Collect(ch chan<- prometheus.Metric) {
-	expiry.Collect(c.s.cfg.Certificate, ch)
 	if set, _ := c.s.SetAndLeader(); set != "" {
 		ch <- prometheus.MustNewConstMetric(setDesc, prometheus.GaugeValue, 1, set)
 	}

@@ -144,11 +144,8 @@ var firstRoutesExtra = backoff.Policy{First: fetchTimeout, Longest: 8 * fetchTim
 // firstRoutes asks the servers in rounds until one returns a route table. The first round passes quickly over dead
 // servers. If none answers, the network may be slow, so later rounds wait longer.
 func (c *Client) firstRoutes(ctx context.Context) *Error {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.opts.defaultTimeout)
-		defer cancel()
-	}
+	ctx, cancel := c.withDefaultTimeout(ctx)
+	defer cancel()
 	deadline, _ := ctx.Deadline()
 	allowance := c.opts.frames.dialer.Limits()
 	defer allowance.Grant(0) // From then on, the measured round trip extends the limits.

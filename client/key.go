@@ -2,6 +2,7 @@ package client
 
 import (
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -95,14 +96,11 @@ func (k *Key) appendTo(id terms.Key, space *terms.Space, uids *[]uint64, names *
 }
 
 func spaceNames(t *router.Table) string {
-	s := ""
-	for i, space := range t.Spaces {
-		if i > 0 {
-			s += ", "
-		}
-		s += strconv.Quote(space.Name)
+	var names []string
+	for _, space := range t.Spaces {
+		names = append(names, strconv.Quote(space.Name))
 	}
-	return s
+	return strings.Join(names, ", ")
 }
 
 // Request asks for N consecutive numbers of a key.

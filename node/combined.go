@@ -5,14 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -33,11 +30,11 @@ type Combined struct {
 	// The member flag is set once the store is an up-to-date Raft voter. It is never cleared, or
 	// every node would fail its readiness check during a leader election.
 	member atomic.Bool
-	// killed is set if a refusal has stopped both tiers. Read it only after wg.Wait.
+	// killed is set if a refusal has stopped both tiers. Read it only after stopWatching.
 	killed bool
 	failed chan error
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
+	// stopWatching ends the goroutines that watch the membership and the tiers.
+	stopWatching func()
 }
 
 // startCombined starts a StoreSvr and an AllocSvr without waiting for them to become ready. If
@@ -60,15 +57,13 @@ func startCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error
 		surveyed: make(chan struct{}), refused: notify.NewFailure(),
 	}
 	alloc.store = localStore{store.RPCAddr, n.store.Leader().Store()}
-	if n.alloc, err = startAlloc(alloc, n.storeReady, n.admission, withoutExpiry{n.store.Collector()}); err != nil {
+	if n.alloc, err = startAlloc(alloc, n.storeReady, n.admission, n.store.Collector()); err != nil {
 		n.store.Kill()
 		return nil, err
 	}
-	var ctx context.Context
-	ctx, n.cancel = context.WithCancel(context.Background())
-	n.wg.Go(func() { n.admission.run(ctx, n.alloc.Leader) })
-	n.wg.Go(func() { n.awaitMembership(ctx, &store) })
-	n.wg.Go(func() {
+	admit := func(ctx context.Context) { n.admission.run(ctx, n.alloc.Leader) }
+	becomeMember := func(ctx context.Context) { n.awaitMembership(ctx, &store) }
+	n.stopWatching = notify.Background(context.Background(), admit, becomeMember, func(ctx context.Context) {
 		select {
 		case err := <-n.store.Failed():
 			n.storeFailed.Store(true)
@@ -153,8 +148,7 @@ const directReleaseKeys = 1_000_000
 
 // Stop releases the AllocSvr's sections and then stops the store.
 func (n *Combined) Stop(ctx context.Context) error {
-	n.cancel()
-	n.wg.Wait()
+	n.stopWatching()
 	if n.killed {
 		return nil
 	}
@@ -174,23 +168,4 @@ func (n *Combined) Stop(ctx context.Context) error {
 		return errors.Join(err, fmt.Errorf("store: %w", storeErr))
 	}
 	return err
-}
-
-// withoutExpiry hides the store's certificate expiry metric, because the AllocSvr exports it too.
-type withoutExpiry struct{ prometheus.Collector }
-
-// Describe sends no descriptors, so Prometheus skips its consistency checks for this collector.
-func (withoutExpiry) Describe(chan<- *prometheus.Desc) {}
-
-func (c withoutExpiry) Collect(out chan<- prometheus.Metric) {
-	all := make(chan prometheus.Metric)
-	go func() {
-		defer close(all)
-		c.Collector.Collect(all)
-	}()
-	for m := range all {
-		if m.Desc() != expiry.Desc {
-			out <- m
-		}
-	}
 }

@@ -45,8 +45,7 @@ type allowance struct {
 type jumpAuditor struct {
 	log   *zap.Logger
 	queue chan *seqpb.Event
-	stop  context.CancelFunc
-	done  sync.WaitGroup
+	stop  func()
 
 	mu         sync.Mutex
 	allowances map[source]*allowance
@@ -56,9 +55,8 @@ type jumpAuditor struct {
 // startJumpAuditor returns an auditor that passes its entries to record. It repeats a failed call, which is safe
 // because the audit log ignores duplicates.
 func startJumpAuditor(record func(context.Context, *seqpb.Event) error, log *zap.Logger) *jumpAuditor {
-	ctx, stop := context.WithCancel(context.Background())
-	a := &jumpAuditor{log: log, queue: make(chan *seqpb.Event, queueMax), stop: stop, allowances: map[source]*allowance{}}
-	a.done.Go(func() {
+	a := &jumpAuditor{log: log, queue: make(chan *seqpb.Event, queueMax), allowances: map[source]*allowance{}}
+	a.stop = notify.Background(context.Background(), func(ctx context.Context) {
 		for {
 			select {
 			case e := <-a.queue:
@@ -68,8 +66,7 @@ func startJumpAuditor(record func(context.Context, *seqpb.Event) error, log *zap
 				return
 			}
 		}
-	})
-	a.done.Go(func() {
+	}, func(ctx context.Context) {
 		for notify.Pause(ctx, refill) {
 			a.refill()
 		}
@@ -80,7 +77,6 @@ func startJumpAuditor(record func(context.Context, *seqpb.Event) error, log *zap
 // Close stops the auditor. Entries that were not sent remain only in the node's log.
 func (a *jumpAuditor) Close() {
 	a.stop()
-	a.done.Wait()
 	a.refill()
 }
 

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,14 +30,12 @@ type redisOffer struct {
 	log     *zap.Logger
 	// made is set once an offer has been answered or has failed.
 	made atomic.Bool
-	stop context.CancelFunc
-	done sync.WaitGroup
+	stop func()
 }
 
 func startRedisOffer(node *Alloc, setting rediskey.Databases, log *zap.Logger) *redisOffer {
-	ctx, stop := context.WithCancel(context.Background())
-	o := &redisOffer{node: node, setting: setting, log: log, stop: stop}
-	o.done.Go(func() {
+	o := &redisOffer{node: node, setting: setting, log: log}
+	o.stop = notify.Background(context.Background(), func(ctx context.Context) {
 		logged := map[int]string{}
 		for polls := 0; notify.Pause(ctx, offerPoll.Delay(polls)); polls++ {
 			if o.isDue() {
@@ -99,6 +96,5 @@ func (o *redisOffer) Ready() error {
 func (o *redisOffer) Close() {
 	if o != nil {
 		o.stop()
-		o.done.Wait()
 	}
 }

@@ -30,8 +30,8 @@ type port struct {
 
 // redisProber probes in the background.
 type redisProber struct {
-	stop context.CancelFunc
-	done sync.WaitGroup
+	// Close stops the probes.
+	Close func()
 
 	mu    sync.Mutex
 	ports map[string]port
@@ -40,9 +40,8 @@ type redisProber struct {
 // startRedisProber probes the addresses that targets returns, by node name. They include this node's own. After
 // each round, it reports the nodes that are unreachable.
 func startRedisProber(targets func() map[string]string, report func(unreachable []string)) *redisProber {
-	ctx, stop := context.WithCancel(context.Background())
-	p := &redisProber{stop: stop}
-	p.done.Go(func() {
+	p := &redisProber{}
+	p.Close = notify.Background(context.Background(), func(ctx context.Context) {
 		for notify.Pause(ctx, every) {
 			nodes := targets()
 			p.round(ctx, slices.Collect(maps.Values(nodes)))
@@ -50,12 +49,6 @@ func startRedisProber(targets func() map[string]string, report func(unreachable 
 		}
 	})
 	return p
-}
-
-// Close stops the probes.
-func (p *redisProber) Close() {
-	p.stop()
-	p.done.Wait()
 }
 
 // Down reports whether an address is unreachable. None is if all are: the addresses are then probably

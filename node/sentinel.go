@@ -2,11 +2,11 @@ package node
 
 import (
 	"net"
-	"net/netip"
 	"slices"
 
 	"github.com/seqsvr/seqsvr/allocsvr/redis"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/node/config"
 )
 
 // redisNodes lists the nodes with a Redis port, in the order in which Sentinels name them as the master.
@@ -60,6 +60,5 @@ func (a *Alloc) redisTargets() map[string]string {
 
 func onLoopback(addr string) bool {
 	host, _, _ := net.SplitHostPort(addr)
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
+	return config.Loopback(host)
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -77,7 +76,6 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	c.n.moves.Counts().Frozen.Describe(ch)
 	c.n.group.Speeds().Writes.Describe(ch)
 	ch <- descSet
-	ch <- expiry.Desc
 }
 
 // Collect implements prometheus.Collector.
@@ -113,7 +111,6 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descRequests, float64(requests))
 	gauge(descRequestsMax, float64(n.cfg.RequestIDs))
 	gauge(descRetention, retention.Seconds())
-	expiry.Collect(n.cfg.Certs, ch)
 	gauge(descPeakRate, float64(n.group.Growth().PeakAt(time.Now())))
 	if covers, outdated := n.admin.BackupCoverage(); covers {
 		gauge(descBackupOutdated, 0)

@@ -10,7 +10,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"time"
 )
@@ -66,13 +65,7 @@ func (a *Authority) For(cluster string) *Authority { return &Authority{a.pair, c
 func (a *Authority) Node(name string, hosts []string, valid time.Duration) (PEM, error) {
 	c := a.template(Name{Cluster: a.cluster, Node: name}, valid)
 	c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
-	for _, h := range hosts {
-		if ip := net.ParseIP(h); ip != nil {
-			c.IPAddresses = append(c.IPAddresses, ip)
-		} else {
-			c.DNSNames = append(c.DNSNames, h)
-		}
-	}
+	addHosts(c, hosts)
 	return a.sign(c)
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 )
 
 const (
@@ -68,18 +69,10 @@ func NameOf(c *x509.Certificate) (Name, error) {
 // Caller identifies the peer of an accepted connection. With TLS, the handshake must be complete,
 // which it is after the first successful read.
 func Caller(c net.Conn) access.Caller {
-	addr := c.RemoteAddr().String()
-	for {
-		switch below := c.(type) {
-		case *tls.Conn:
-			s := below.ConnectionState()
-			return CallerOf(&s, addr)
-		case interface{ NetConn() net.Conn }:
-			c = below.NetConn()
-		default:
-			return CallerOf(nil, addr)
-		}
+	if secure, ok := tcp.Layer[*tls.Conn](c); ok {
+		return CallerOf(new(secure.ConnectionState()), c.RemoteAddr().String())
 	}
+	return CallerOf(nil, c.RemoteAddr().String())
 }
 
 // CallerOf is like Caller, but takes the TLS state and the remote address. s is nil without TLS.

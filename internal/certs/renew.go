@@ -74,6 +74,12 @@ func (a *Authority) Renew(old *x509.Certificate, hosts []string, valid time.Dura
 	c := a.template(Name{}, valid)
 	c.Subject, c.URIs, c.ExtKeyUsage = old.Subject, old.URIs, old.ExtKeyUsage
 	c.DNSNames, c.IPAddresses = slices.Clone(old.DNSNames), slices.Clone(old.IPAddresses)
+	addHosts(c, hosts)
+	return a.sign(c)
+}
+
+// addHosts adds the DNS names and IP addresses that a certificate lacks.
+func addHosts(c *x509.Certificate, hosts []string) {
 	for _, host := range hosts {
 		switch ip := net.ParseIP(host); {
 		case ip != nil && !slices.ContainsFunc(c.IPAddresses, ip.Equal):
@@ -82,5 +88,4 @@ func (a *Authority) Renew(old *x509.Certificate, hosts []string, valid time.Dura
 			c.DNSNames = append(c.DNSNames, host)
 		}
 	}
-	return a.sign(c)
 }

@@ -1,8 +1,6 @@
 package health
 
-import (
-	"time"
-)
+import "time"
 
 func (s *inspection) checkDisks() {
 	for _, n := range s.Stores {
@@ -12,7 +10,7 @@ func (s *inspection) checkDisks() {
 				Kind: DiskStalled, Node: n.Id, Command: "seqctl nodes",
 				Why: "It cannot commit or vote, so the Set tolerates fewer failures. Repair or replace its disk before you stop another store.",
 			}
-			if n == s.Leader() || SpareStores(s) < 0 {
+			if n == s.Leader() || SpareStores(s.Set) < 0 {
 				p.Bad, p.Why = true, "The Set commits nothing, so it serves at most the keys in memory. Repair this disk, or bring the other stores back."
 			}
 			s.add(p, "Set %s: store %s cannot write: its disk has not answered for %v", s.Name, n.Id, time.Duration(r.DiskStalledMs/1000)*time.Second)

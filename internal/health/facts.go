@@ -21,20 +21,6 @@ const (
 	unknown = "unknown"
 )
 
-// Listed is a Set's status. health.Set implements it.
-type Listed interface {
-	GetSections() uint32
-	GetStores() []*seqpb.StoreStatus
-	GetAllocs() []*seqpb.AllocStatus
-	GetExactSpaces() []string
-	GetClockMs() uint64
-	GetStoredKeys() uint64
-	GetKeysCounted() bool
-	Leader() *seqpb.StoreStatus
-	IsSilent(*seqpb.StoreStatus) bool
-	Expired(*seqpb.AllocStatus) bool
-}
-
 // Facts describes one Set.
 type Facts struct {
 	Versions []Version `json:"versions"`
@@ -80,7 +66,7 @@ type Certificates struct {
 }
 
 // FactsOf returns the facts about a Set.
-func FactsOf(s Listed, now time.Time) Facts {
+func FactsOf(s *Set, now time.Time) Facts {
 	f := Facts{Versions: versions(s), Backups: backups(s), Certificates: certificates(s)}
 	if s.GetClockMs() != 0 && s.GetSections() != 0 { // A store with data has answered.
 		f.ExactSpaces = append([]string{}, s.GetExactSpaces()...)
@@ -110,7 +96,7 @@ type node struct {
 	reports     []*seqpb.NodeReport
 }
 
-func nodes(s Listed) []node {
+func nodes(s *Set) []node {
 	byID := map[string]node{}
 	add := func(id, version string, report *seqpb.NodeReport) {
 		n := byID[id]
@@ -129,7 +115,7 @@ func nodes(s Listed) []node {
 	return slices.SortedFunc(maps.Values(byID), func(a, b node) int { return cmp.Compare(a.id, b.id) })
 }
 
-func versions(s Listed) []Version {
+func versions(s *Set) []Version {
 	running := map[string][]string{}
 	for _, n := range nodes(s) {
 		version := cmp.Or(n.version, unknown)
@@ -143,7 +129,7 @@ func versions(s Listed) []Version {
 }
 
 // SpareStores returns how many stores the quorum can still lose. It is negative without a quorum.
-func SpareStores(s Listed) int {
+func SpareStores(s *Set) int {
 	var voters, up int
 	for _, n := range s.GetStores() {
 		if n.Voter {
@@ -157,7 +143,7 @@ func SpareStores(s Listed) int {
 }
 
 // spareAllocs returns how many AllocSvrs can fail while one remains to take their sections.
-func spareAllocs(s Listed) int {
+func spareAllocs(s *Set) int {
 	able := map[string]bool{}
 	for _, n := range s.GetAllocs() {
 		if (n.State == "serving" || n.State == "idle") && n.Unreachable == "" && !s.Expired(n) {
@@ -167,7 +153,7 @@ func spareAllocs(s Listed) int {
 	return len(able) - 1
 }
 
-func backups(s Listed) Backups {
+func backups(s *Set) Backups {
 	allReport := len(s.GetStores()) > 0
 	var b Backups
 	for _, n := range s.GetStores() {
@@ -190,7 +176,7 @@ func backups(s Listed) Backups {
 	return b
 }
 
-func certificates(s Listed) Certificates {
+func certificates(s *Set) Certificates {
 	c := Certificates{State: unknown}
 	for _, n := range nodes(s) {
 		if len(n.reports) == 0 {

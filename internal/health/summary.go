@@ -144,7 +144,7 @@ func rounded(d time.Duration) string {
 }
 
 // unmetLines reports the stores whose spaces setting disagrees with the cluster.
-func unmetLines(s Listed) (lines []Line) {
+func unmetLines(s *Set) (lines []Line) {
 	stores := map[string][]string{}
 	for _, n := range s.GetStores() {
 		if unmet := n.Report.GetSpaceUnmet(); unmet != "" {

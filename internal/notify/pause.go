@@ -2,6 +2,7 @@ package notify
 
 import (
 	"context"
+	"sync"
 	"time"
 )
 
@@ -45,3 +46,16 @@ func Take(places chan struct{}) bool {
 // Ring signals a channel of capacity 1 without blocking. Signals that have not been received yet
 // are coalesced.
 func Ring(c chan struct{}) { Take(c) }
+
+// Background runs each function in a goroutine. stop cancels their context, and waits until they have returned.
+func Background(parent context.Context, work ...func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(parent)
+	var running sync.WaitGroup
+	for _, f := range work {
+		running.Go(func() { f(ctx) })
+	}
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}

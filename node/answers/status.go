@@ -239,9 +239,8 @@ func MoveOf(m *seqpb.MoveStatus) Move {
 
 // Values of Move.State. MoveDone and MoveAborted are final.
 const (
-	MoveDone     = "done"
-	MoveAborted  = "aborted"
-	MoveAborting = "aborting"
+	MoveDone    = "done"
+	MoveAborted = "aborted"
 )
 
 // UnderWay reports whether the migration is still in progress.

@@ -31,14 +31,14 @@ func wildcard(host string) bool {
 }
 
 // advertised validates an address that other nodes and clients use to reach this node.
-func advertised(s string, portRequired bool) error {
+func advertised(s string) error {
 	host, port, err := address(s)
 	switch {
 	case err != nil:
 		return err
 	case wildcard(host):
 		return fmt.Errorf("%q is a wildcard: use a host at which other machines can reach this node", s)
-	case port == 0 && portRequired:
+	case port == 0:
 		return fmt.Errorf("%q has no port: it must stay the same over restarts", s)
 	}
 	return nil
@@ -58,7 +58,7 @@ func parsePeer(s string) (Peer, error) {
 		p.HTTPAddr = parts[2]
 	}
 	for _, a := range parts {
-		if err := advertised(a, true); err != nil {
+		if err := advertised(a); err != nil {
 			return Peer{}, fmt.Errorf("%q: %w", s, err)
 		}
 	}

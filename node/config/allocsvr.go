@@ -115,9 +115,9 @@ func (c *AllocSvr) endpoints() []endpoint {
 func (c *AllocSvr) Check(k *Keys) error {
 	var problems []error
 	add := func(errs ...error) { problems = append(problems, errs...) }
-	add(checkName(k, "cluster", c.Cluster)...)
+	add(k.wrap("cluster", name(c.Cluster)))
 	add(checkAllowedHosts(k, c.HTTPAllowedHosts)...)
-	add(checkName(k, "node", c.Node)...)
+	add(k.wrap("node", name(c.Node)))
 	for _, e := range c.endpoints() {
 		add(e.check(k)...)
 	}
@@ -136,7 +136,7 @@ func (c *AllocSvr) Check(k *Keys) error {
 	}
 	seen := map[string]bool{}
 	for _, s := range c.Stores {
-		if err := advertised(s, true); err != nil {
+		if err := advertised(s); err != nil {
 			add(k.Problem("stores", "%v", err))
 		} else if seen[s] {
 			add(k.Problem("stores", "%q is listed twice", s))
@@ -146,40 +146,27 @@ func (c *AllocSvr) Check(k *Keys) error {
 	if c.ArenaMaxMB != 0 && c.ArenaMaxMB < arenaMinMB {
 		add(k.Problem("arena-max-mb", "%d: must be at least %d: an arena holds a section table and grows in steps of 1 MB", c.ArenaMaxMB, arenaMinMB))
 	}
-	if err := allocsvr.CheckArenaHighWater(c.ArenaHighWater); err != nil {
-		add(k.Problem("arena-high-water", "%v", err))
-	}
+	add(k.wrap("arena-high-water", allocsvr.CheckArenaHighWater(c.ArenaHighWater)))
 	if c.IdleAfter != 0 {
-		add(atLeast(k, "idle-after", c.IdleAfter, time.Second)...)
+		add(atLeast(k, "idle-after", c.IdleAfter, time.Second))
 	}
 	add(c.Steps.Check(func(key, format string, a ...any) error { return k.Problem(flagOf(key), format, a...) })...)
 	add(c.Requests.check(func(key, format string, a ...any) error { return k.Problem(flagOf(key), format, a...) })...)
-	if c.SpaceSettings, err = c.parseSpaceSettings(); err != nil {
-		add(k.Problem("space-settings", "%v", err))
-	}
-	if err := allocsvr.CheckMaxN(c.MaxN); err != nil {
-		add(k.Problem("max-n", "%v", err))
-	}
-	if c.MaxBatchKeys < 1 {
-		add(k.Problem("max-batch-keys", "must be at least 1"))
-	}
-	if c.MaxInFlight < 1 {
-		add(k.Problem("max-in-flight", "must be at least 1"))
-	}
-	if c.MaxKeysInFlight < 1 {
-		add(k.Problem("max-keys-in-flight", "must be at least 1"))
-	}
-	if c.MaxWatchedKeys < 1 {
-		add(k.Problem("max-watched-keys", "must be at least 1"))
-	}
+	c.SpaceSettings, err = c.parseSpaceSettings()
+	add(k.wrap("space-settings", err))
+	add(k.wrap("max-n", allocsvr.CheckMaxN(c.MaxN)))
+	add(atLeastOne(k, "max-batch-keys", c.MaxBatchKeys))
+	add(atLeastOne(k, "max-in-flight", c.MaxInFlight))
+	add(atLeastOne(k, "max-keys-in-flight", c.MaxKeysInFlight))
+	add(atLeastOne(k, "max-watched-keys", c.MaxWatchedKeys))
 	if c.SlowThreshold != 0 {
-		add(atLeast(k, "slow-threshold", c.SlowThreshold, time.Millisecond)...)
+		add(atLeast(k, "slow-threshold", c.SlowThreshold, time.Millisecond))
 	}
 	if c.StopLinger < 0 {
 		add(k.Problem("stop-linger", "%v is negative", c.StopLinger))
 	}
-	add(atLeast(k, "stop-timeout", c.StopTimeout, stopTimeoutMin)...)
-	add(checkMaxMessageBytes(k, c.MaxMessageBytes)...)
+	add(atLeast(k, "stop-timeout", c.StopTimeout, stopTimeoutMin))
+	add(checkMaxMessageBytes(k, c.MaxMessageBytes))
 	add(c.Security.check(k, c.Node, c.endpoints())...)
 	add(c.Log.check(k)...)
 	return errors.Join(problems...)

@@ -91,8 +91,8 @@ func (c *Combined) Locate(k *Keys) error {
 	if len(c.peers)+len(c.Join) == 0 {
 		a.Node = cmp.Or(a.Node, "n1")
 	}
-	if problems := checkName(k, "node", a.Node); problems != nil {
-		return problems[0]
+	if err := name(a.Node); err != nil {
+		return k.wrap("node", err)
 	}
 	if err := k.absolutePaths("data", "backup-dir", "arena-dir", "tls-cert", "tls-key", "tls-ca"); err != nil {
 		return err

@@ -170,7 +170,7 @@ func (c *Combined) resolveMembers(k *Keys) (problems []error) {
 		}
 	}
 	if !listed && problems == nil {
-		return []error{k.Problem("node", "%q is not among the peers (%s): use one of those names or, to add a node to a running cluster, replace peers with join", c.Alloc.Node, joined(names))}
+		return []error{k.Problem("node", "%q is not among the peers (%s): use one of those names or, to add a node to a running cluster, replace peers with join", c.Alloc.Node, strings.Join(names, ", "))}
 	}
 	return problems
 }

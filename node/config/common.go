@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -94,7 +93,7 @@ func (e endpoint) check(k *Keys) (problems []error) {
 			return append(problems, k.Problem(e.flag+"-advertise", "%s is %q, a wildcard: set the host by which others reach this node", fileKey(flag), *e.listen))
 		}
 		*e.advertise = *e.listen
-	} else if err := advertised(*e.advertise, true); err != nil {
+	} else if err := advertised(*e.advertise); err != nil {
 		problems = append(problems, k.Problem(e.flag+"-advertise", "%v", err))
 	}
 	return problems
@@ -104,25 +103,23 @@ func declareMaxMessageBytes(fs *pflag.FlagSet, n *int) {
 	fs.IntVar(n, "max-message-bytes", rpc.DefaultMaxMessageBytes, "maximum size of a received message")
 }
 
-func checkMaxMessageBytes(k *Keys, n int) []error {
+func checkMaxMessageBytes(k *Keys, n int) error {
 	if n < 64<<10 || n > 64<<20 {
-		return []error{k.Problem("max-message-bytes", "%d is outside [64 KB, 64 MB]", n)}
+		return k.Problem("max-message-bytes", "%d is outside [64 KB, 64 MB]", n)
 	}
 	return nil
 }
 
-func atLeast(k *Keys, flag string, d, least time.Duration) []error {
+func atLeast(k *Keys, flag string, d, least time.Duration) error {
 	if d < least {
-		return []error{k.Problem(flag, "%v is below the minimum of %v", d, least)}
+		return k.Problem(flag, "%v is below the minimum of %v", d, least)
 	}
 	return nil
 }
 
-func checkName(k *Keys, flag, s string) []error {
-	if err := name(s); err != nil {
-		return []error{k.Problem(flag, "%v", err)}
+func atLeastOne[T int | uint64](k *Keys, flag string, n T) error {
+	if n < 1 {
+		return k.Problem(flag, "must be at least 1")
 	}
 	return nil
 }
-
-func joined(s []string) string { return strings.Join(s, ", ") }

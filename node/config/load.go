@@ -8,7 +8,6 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
-	"sort"
 	"strings"
 
 	"github.com/agnivade/levenshtein"
@@ -228,11 +227,15 @@ func reason(f *pflag.Flag, value string, err error) error {
 // Problem returns an error about a setting. The message says where the setting was given.
 func (k *Keys) Problem(flag, format string, a ...any) error {
 	flag = cmp.Or(k.names[flag], flag)
-	at, ok := k.source[flag]
-	if !ok {
-		at = "not set"
+	return fmt.Errorf("%s: %s: %s", cmp.Or(k.source[flag], "not set"), fileKey(flag), fmt.Sprintf(format, a...))
+}
+
+// wrap is like Problem for the result of a check. It returns nil if that has passed.
+func (k *Keys) wrap(flag string, err error) error {
+	if err == nil {
+		return nil
 	}
-	return fmt.Errorf("%s: %s: %s", at, fileKey(flag), fmt.Sprintf(format, a...))
+	return k.Problem(flag, "%v", err)
 }
 
 func (k *Keys) warn(flag, format string, a ...any) {
@@ -317,18 +320,10 @@ func (k *Keys) suggest(key string) string {
 // Effective returns the effective configuration in file format, with secrets masked and the source
 // of each value in a comment.
 func (k *Keys) Effective() string {
-	var names []string
-	k.fs.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
-	sort.Strings(names)
 	var b strings.Builder
-	for _, name := range names {
-		f := k.fs.Lookup(name)
-		at, ok := k.source[name]
-		if !ok {
-			at = "default"
-		}
-		fmt.Fprintf(&b, "%s: %s # %s\n", fileKey(name), effectiveValue(f), at)
-	}
+	k.fs.VisitAll(func(f *pflag.Flag) { // It visits the flags in the order of their names.
+		fmt.Fprintf(&b, "%s: %s # %s\n", fileKey(f.Name), effectiveValue(f), cmp.Or(k.source[f.Name], "default"))
+	})
 	return b.String()
 }
 
@@ -339,17 +334,14 @@ func effectiveValue(f *pflag.Flag) string {
 		}
 		return `"***"`
 	}
-	var v any = f.Value.String()
 	if list, ok := f.Value.(pflag.SliceValue); ok {
-		v = list.GetSlice()
 		n := yaml.Node{}
-		_ = n.Encode(v)
+		_ = n.Encode(list.GetSlice())
 		n.Style = yaml.FlowStyle
 		return marshal(&n)
 	}
-	switch f.Value.Type() {
-	case "string":
-		return marshal(v)
+	if f.Value.Type() == "string" {
+		return marshal(f.Value.String())
 	}
 	return f.Value.String()
 }

@@ -113,10 +113,7 @@ func (c *StoreSvr) checkDirs(k *Keys) error {
 	if exists {
 		err = id.Check(c.Data, disk.Identity{Cluster: c.Cluster, Set: c.Set, Node: c.Node, ClusterID: c.ClusterID})
 	}
-	if err != nil {
-		return k.Problem("data", "%v", err)
-	}
-	return nil
+	return k.wrap("data", err)
 }
 
 func nearestExisting(dir string) string {

@@ -109,10 +109,10 @@ func (c *StoreSvr) endpoints() []endpoint {
 func (c *StoreSvr) Check(k *Keys) error {
 	var problems []error
 	add := func(errs ...error) { problems = append(problems, errs...) }
-	add(checkName(k, "cluster", c.Cluster)...)
+	add(k.wrap("cluster", name(c.Cluster)))
 	add(checkAllowedHosts(k, c.HTTPAllowedHosts)...)
-	add(checkName(k, "set", c.Set)...)
-	add(checkName(k, "node", c.Node)...)
+	add(k.wrap("set", name(c.Set)))
+	add(k.wrap("node", name(c.Node)))
 	if c.Data == "" {
 		add(k.Problem("data", "must be given: name the data directory with --data, or in the configuration file"))
 	}
@@ -121,33 +121,28 @@ func (c *StoreSvr) Check(k *Keys) error {
 		add(e.check(k)...)
 	}
 	add(c.checkLimits(k)...)
-	add(atLeast(k, "stop-timeout", c.StopTimeout, stopTimeoutMin)...)
-	add(checkMaxMessageBytes(k, c.MaxMessageBytes)...)
-	add(atLeast(k, "backup-every", c.BackupEvery, backupEveryMin)...)
+	add(atLeast(k, "stop-timeout", c.StopTimeout, stopTimeoutMin))
+	add(checkMaxMessageBytes(k, c.MaxMessageBytes))
+	add(atLeast(k, "backup-every", c.BackupEvery, backupEveryMin))
 	if _, err := bucket.Parse(c.BackupURL); c.BackupURL != "" && err != nil {
 		add(k.Problem("backup-url", "%v", err))
 	} else if c.BackupURL != "" && c.BackupDir == "" {
 		add(k.Problem("backup-url", "needs backup_dir, from which the backups are uploaded"))
 	}
-	if c.BackupKeep < 1 {
-		add(k.Problem("backup-keep", "must be at least 1"))
-	}
+	add(atLeastOne(k, "backup-keep", c.BackupKeep))
 	if c.StoreMemoryMB == 0 {
 		c.StoreMemoryMB = defaultStoreMemory(k, 0)
 	}
 	if mb := c.StoreMemoryMB; mb < memory.MinMB || mb > memory.MaxMB {
 		add(k.Problem("store-memory-mb", "%d is outside [%d, %d]", mb, memory.MinMB, memory.MaxMB))
 	}
-	if c.SnapshotThreshold < 1 {
-		add(k.Problem("snapshot-threshold", "must be at least 1"))
-	}
+	add(atLeastOne(k, "snapshot-threshold", c.SnapshotThreshold))
 	if c.TrailingLogs < trailingLogsMin {
 		add(k.Problem("trailing-logs", "must be at least %d: a follower whose acknowledgments were lost needs that many entries to resynchronize with the leader", trailingLogsMin))
 	}
 	var err error
-	if c.SpaceList, err = terms.ParseSpaces(c.Spaces); err != nil {
-		add(k.Problem("spaces", "%v", err))
-	}
+	c.SpaceList, err = terms.ParseSpaces(c.Spaces)
+	add(k.wrap("spaces", err))
 	add(c.checkPeers(k)...)
 	add(c.Security.check(k, c.Node, c.endpoints())...)
 	add(c.checkInitialAdmin(k))
@@ -159,7 +154,7 @@ func (c *StoreSvr) Check(k *Keys) error {
 // raft_timeout if that is too long for lease_ttl.
 func (c *StoreSvr) checkLimits(k *Keys) (problems []error) {
 	if k.given("raft-timeout") {
-		problems = atLeast(k, "raft-timeout", c.RaftTimeout, raftTimeoutMin)
+		problems = append(problems, atLeast(k, "raft-timeout", c.RaftTimeout, raftTimeoutMin))
 	} else {
 		c.RaftTimeout = storesvr.DefaultRaftTimeoutFor(c.LeaseTTL)
 	}
@@ -168,7 +163,7 @@ func (c *StoreSvr) checkLimits(k *Keys) (problems []error) {
 		FreezeTimeout: c.FreezeTimeout, PartKeys: c.PartKeys, RPCAddr: c.RPCAdvertise,
 	}
 	for _, a := range c.Directory {
-		if err := advertised(a, true); err != nil {
+		if err := advertised(a); err != nil {
 			problems = append(problems, k.Problem("directory", "%v", err))
 		} else {
 			limits.Directory = append(limits.Directory, a)
@@ -230,8 +225,6 @@ func (c *StoreSvr) checkInitialAdmin(k *Keys) error {
 	if !c.Security.secure() {
 		return k.Problem("initial-admin", "requires TLS, because that user logs in with a certificate")
 	}
-	if _, err := (access.Users{}).Add(access.User{Name: c.InitialAdmin, Role: access.Admin}, "unused"); err != nil {
-		return k.Problem("initial-admin", "%v", err)
-	}
-	return nil
+	_, err := (access.Users{}).Add(access.User{Name: c.InitialAdmin, Role: access.Admin}, "unused")
+	return k.wrap("initial-admin", err)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
+	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -105,6 +106,7 @@ func declared(c prometheus.Collector) (map[string]metric, error) {
 	go func() {
 		defer close(ch)
 		c.Describe(ch)
+		ch <- expiry.Desc // Every node with TLS exports it.
 	}()
 	var texts []string
 	for d := range ch {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"sync"
 	"time"
 
 	systemd "github.com/coreos/go-systemd/v22/daemon"
@@ -29,9 +28,7 @@ func reportStatus(ctx context.Context, log *zap.Logger, ready func() error) (end
 	if os.Getenv(socketVariable) == "" {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	var reporter sync.WaitGroup
-	reporter.Go(func() {
+	return notify.Background(ctx, func(ctx context.Context) {
 		for last := ""; notify.Pause(ctx, statusInterval); {
 			status := statusLine(ready())
 			if status != last {
@@ -40,10 +37,6 @@ func reportStatus(ctx context.Context, log *zap.Logger, ready func() error) (end
 			}
 		}
 	})
-	return func() {
-		cancel()
-		reporter.Wait()
-	}
 }
 
 // extendStopTimeout keeps systemd from killing a server that is still stopping, until ctx ends. Each

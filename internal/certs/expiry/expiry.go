@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// Desc describes the metric that Collect sends.
+// Desc describes the metric of Collector.
 var Desc = prometheus.NewDesc("seqsvr_certificate_expiry_timestamp_seconds", "When a certificate in use (node, ca) expires, in Unix time.", []string{"certificate"}, nil)
 
 func times(own *certs.Own) map[string]time.Time {
@@ -24,11 +24,13 @@ func times(own *certs.Own) map[string]time.Time {
 	return map[string]time.Time{"node": time.UnixMilli(node), "ca": time.UnixMilli(ca)}
 }
 
-// Collect sends the expiry times. It sends nothing if own is nil.
-func Collect(own *certs.Own, ch chan<- prometheus.Metric) {
-	for name, at := range times(own) {
-		ch <- prometheus.MustNewConstMetric(Desc, prometheus.GaugeValue, float64(at.Unix()), name)
-	}
+// Collector exports the expiry times, or nothing if own is nil.
+func Collector(own *certs.Own) prometheus.Collector {
+	return prometheus.CollectorFunc(func(ch chan<- prometheus.Metric) {
+		for name, at := range times(own) {
+			ch <- prometheus.MustNewConstMetric(Desc, prometheus.GaugeValue, float64(at.Unix()), name)
+		}
+	})
 }
 
 // Log warns every hour about certificates near expiry, until ctx ends. It returns at once if own is nil.

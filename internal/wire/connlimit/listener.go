@@ -1,6 +1,7 @@
 package connlimit
 
 import (
+	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 	"net"
 	"sync"
 )
@@ -31,16 +32,10 @@ type conn struct {
 // GuestOf returns the Guest of a connection that a Listener accepted, even if it is wrapped in TLS.
 // It returns nil for other connections.
 func GuestOf(c net.Conn) *Guest {
-	for {
-		switch below := c.(type) {
-		case *conn:
-			return below.guest
-		case interface{ NetConn() net.Conn }:
-			c = below.NetConn()
-		default:
-			return nil
-		}
+	if accepted, ok := tcp.Layer[*conn](c); ok {
+		return accepted.guest
 	}
+	return nil
 }
 
 func (c *conn) Close() error {

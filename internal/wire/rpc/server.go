@@ -23,6 +23,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	seqstatus "github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/wire/commitstream"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
@@ -84,9 +85,7 @@ type Server struct {
 	// Streaming calls never end on their own, so Stop ends them by canceling this context.
 	streams     context.Context
 	stopStreams context.CancelCauseFunc
-	calls       sync.WaitGroup
-	callsMu     sync.RWMutex
-	callsClosed bool
+	calls       *notify.InFlight
 	once        sync.Once
 	stopErr     error
 }
@@ -107,7 +106,7 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 	s := &Server{
 		addr: ln.Addr(), log: o.Logger, hasNodeCerts: o.TLS != nil, ready: o.Ready, identity: o.Identity,
 		trans: newTransport(o.MaxConns, o.HandshakeTimeout, o.Logger),
-		exit:  make(chan error, 1), ran: make(chan struct{}),
+		exit:  make(chan error, 1), ran: make(chan struct{}), calls: notify.NewInFlight(),
 	}
 	s.trans.admin, s.trans.relay = o.Admin, o.Relay
 	if o.Metrics != nil {
@@ -185,24 +184,11 @@ func (s *Server) stop(ctx context.Context) error {
 	clean := s.trans.stop(ctx)
 	s.exit <- nil
 	<-s.ran
-	s.callsMu.Lock()
-	s.callsClosed = true
-	s.callsMu.Unlock()
-	s.calls.Wait()
+	s.calls.Close(context.Background())
 	if !clean {
 		return fmt.Errorf("rpc server stopped with calls in flight: %w", cmp.Or(context.Cause(ctx), context.DeadlineExceeded))
 	}
 	return nil
-}
-
-func (s *Server) beginCall() bool {
-	s.callsMu.RLock()
-	defer s.callsMu.RUnlock()
-	if s.callsClosed {
-		return false
-	}
-	s.calls.Add(1)
-	return true
 }
 
 // middleware authorizes each call, applies the receive limits, ends streams when the server stops,
@@ -212,10 +198,10 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics Metrics) e
 		return func(ctx context.Context, req, resp any) error {
 			// Kitex starts a goroutine for nearly every call. In BenchmarkCallCost, this saves a fifth of a gRPC call's CPU time.
 			stack.Grow()
-			if !s.beginCall() {
+			if !s.calls.Enter() {
 				return encodeStatus(ErrStopping).Err()
 			}
-			defer s.calls.Done()
+			defer s.calls.Leave()
 			ri := rpcinfo.GetRPCInfo(ctx)
 			end, err := beginCallOf(ctx, ri.Invocation().MethodName())
 			if err != nil {
@@ -293,10 +279,10 @@ func (s *Server) unregistered(r *reflection, guard *access.Guard) func(context.C
 		if method != reflectionMethod && !health {
 			return s.unknownMethod(method)
 		}
-		if !s.beginCall() {
+		if !s.calls.Enter() {
 			return encodeStatus(ErrStopping).Err()
 		}
-		defer s.calls.Done()
+		defer s.calls.Leave()
 		end, err := beginCallOf(ctx, ri.Invocation().MethodName())
 		if err != nil {
 			return err

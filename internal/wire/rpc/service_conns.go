@@ -80,37 +80,29 @@ func (d Dialer) Store(addr string) (*StoreConn, error) {
 // Session opens the AllocSvr's session stream to the store. The stream lasts until ctx ends, the
 // connection is closed, or Recv reports that the server has ended it.
 func (c *StoreConn) Session(ctx context.Context) (*SessionStream, error) {
-	s, life, err := openStream(ctx, c.link, "Session", c.storeCalls.Session)
+	open := func(ctx context.Context, _ any) (store.Store_SessionClient, error) { return c.storeCalls.Session(ctx) }
+	w, err := watch(ctx, c.link, "Session", open, nil)
 	if err != nil {
 		return nil, err
 	}
-	life.resetWhenDone(func() error { _, err := s.Recv(); return err })
-	return &SessionStream{life: life, s: s}, nil
+	return &SessionStream{Watch: w, s: w.stream.(store.Store_SessionClient)}, nil
 }
 
 // SessionStream is the AllocSvr's end of a session. One goroutine may receive while others send;
 // sends are serialized.
 type SessionStream struct {
-	life *lifetime
-	s    store.Store_SessionClient
-	mu   sync.Mutex
+	*Watch[seqpb.SessionDown]
+	s  store.Store_SessionClient
+	mu sync.Mutex
 }
 
 func (s *SessionStream) Send(m *seqpb.SessionUp) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.s.Send(m); err != nil {
-		return classify("Session", s.life.addr, err, s.life.ctx.Err())
+		return classify("Session", s.link.addr, err, s.ctx.Err())
 	}
 	return nil
-}
-
-func (s *SessionStream) Recv() (m *seqpb.SessionDown, err error) {
-	err = s.life.receive(func() error { m, err = s.s.Recv(); return err })
-	if err != nil {
-		return nil, err
-	}
-	return m, nil
 }
 
 func (s *SessionStream) CloseSend() error {

@@ -142,7 +142,6 @@ func dialText(err error) string {
 	var de *kerrors.DetailedError
 	for errors.As(err, &de) && de.Unwrap() != nil {
 		err = de.Unwrap()
-		de = nil
 	}
 	return err.Error()
 }

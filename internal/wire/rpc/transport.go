@@ -19,6 +19,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/wire/commitstream"
 	"github.com/seqsvr/seqsvr/internal/wire/connlimit"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
@@ -46,16 +47,14 @@ type transport struct {
 	// complete.
 	stopped, finished chan struct{}
 
-	mu       sync.Mutex
-	stopping bool
-	stopCtx  context.Context
-	ln       net.Listener
+	mu      sync.Mutex
+	stopCtx context.Context
+	ln      net.Listener
 	// conns maps each open connection to its frames.ServerConn, which is nil for other protocols.
 	conns map[net.Conn]*frames.ServerConn
 	// serving tracks all open connections. activating tracks the connections still in a handshake.
 	serving                sync.WaitGroup
 	activating             sync.WaitGroup
-	count                  atomic.Int64
 	framesConns, grpcConns atomic.Int64
 	drains                 sync.WaitGroup
 }
@@ -82,7 +81,7 @@ func (t *transport) CreateListener(a net.Addr) (net.Listener, error) {
 	return net.Listen(a.Network(), a.String())
 }
 
-func (t *transport) ConnCount() utils.AtomicInt { return utils.AtomicInt(t.count.Load()) }
+func (t *transport) ConnCount() utils.AtomicInt { return utils.AtomicInt(t.crowd.Len()) }
 
 // BootstrapServer accepts connections until the listener is closed. It returns only after stop has
 // finished, because Kitex shuts everything down as soon as it returns.
@@ -100,18 +99,13 @@ func (t *transport) accept(ln net.Listener) {
 	for {
 		c, err := ln.Accept()
 		if err != nil {
-			t.mu.Lock()
-			stopping := t.stopping
-			t.mu.Unlock()
-			if stopping || errors.Is(err, net.ErrClosed) {
+			if notify.Closed(t.stopped) || errors.Is(err, net.ErrClosed) {
 				return
 			}
 			// Errors such as running out of file descriptors are usually temporary, so log and
 			// retry.
 			t.log.Warn("cannot accept an rpc connection", zap.Error(err))
-			select {
-			case <-time.After(acceptBackoff):
-			case <-t.stopped:
+			if !notify.PauseUnless(t.stopped, acceptBackoff) {
 				return
 			}
 			continue
@@ -133,24 +127,17 @@ const acceptBackoff = 50 * time.Millisecond
 func (t *transport) admit(c net.Conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.stopping {
+	if notify.Closed(t.stopped) {
 		return false
 	}
 	t.conns[c] = nil
 	t.serving.Add(1)
 	t.activating.Add(1)
-	t.count.Add(1)
 	return true
 }
 
 func (t *transport) serve(c *guestConn) {
-	activated := false
-	activate := func() {
-		if !activated {
-			activated = true
-			t.activating.Done()
-		}
-	}
+	activate := sync.OnceFunc(t.activating.Done)
 	defer func() {
 		activate()
 		c.Close()
@@ -158,7 +145,6 @@ func (t *transport) serve(c *guestConn) {
 		t.mu.Lock()
 		delete(t.conns, c)
 		t.mu.Unlock()
-		t.count.Add(-1)
 		t.serving.Done()
 	}()
 	// Use a timer instead of a deadline, because Kitex's handler sets its own deadlines.
@@ -195,7 +181,7 @@ func (t *transport) serve(c *guestConn) {
 	}
 	if bytes.HasPrefix(grpc.ClientPreface, head) {
 		c.trackHTTP2()
-		t.serveGRPC(withCalls(ctx, c.guest), &prefixedConn{Conn: c, head: head}, slow, activate)
+		t.serveGRPC(withCalls(ctx, c.guest), &prefixedConn{Conn: c, in: io.MultiReader(bytes.NewReader(head), c)}, slow, activate)
 	}
 }
 
@@ -255,7 +241,7 @@ func (t *transport) serveFrames(ctx context.Context, c *guestConn, slow *time.Ti
 	c.trackFrames(fc)
 	t.mu.Lock()
 	t.conns[c] = fc
-	if t.stopping {
+	if notify.Closed(t.stopped) {
 		t.drainLocked(fc)
 	}
 	t.mu.Unlock()
@@ -275,7 +261,7 @@ func (t *transport) Shutdown() error { return nil }
 // first, it closes the connections and returns false. It must be called only once.
 func (t *transport) stop(ctx context.Context) bool {
 	t.mu.Lock()
-	t.stopping, t.stopCtx = true, ctx
+	t.stopCtx = ctx
 	close(t.stopped)
 	if t.ln != nil {
 		t.ln.Close()
@@ -328,14 +314,7 @@ func waitFor(ctx context.Context, wg *sync.WaitGroup) bool {
 // prefixedConn replays the bytes that were read to detect the protocol.
 type prefixedConn struct {
 	net.Conn
-	head []byte
+	in io.Reader
 }
 
-func (c *prefixedConn) Read(b []byte) (int, error) {
-	if len(c.head) > 0 {
-		n := copy(b, c.head)
-		c.head = c.head[n:]
-		return n, nil
-	}
-	return c.Conn.Read(b)
-}
+func (c *prefixedConn) Read(b []byte) (int, error) { return c.in.Read(b) }

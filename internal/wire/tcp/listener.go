@@ -32,3 +32,12 @@ func (l RawIOListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	return WithRawIO(c), err
 }
+
+// Layer returns the outermost layer of a connection that is a T. It looks through wrappers that have a NetConn method.
+func Layer[T any](c net.Conn) (layer T, ok bool) {
+	layer, ok = c.(T)
+	if wrapper, wraps := c.(interface{ NetConn() net.Conn }); wraps && !ok {
+		return Layer[T](wrapper.NetConn())
+	}
+	return layer, ok
+}

@@ -22,11 +22,8 @@ func PaceReads(c net.Conn, p Pacer) { *findPacer(c) = p }
 func PacerOf(c net.Conn) Pacer { return *findPacer(c) }
 
 func findPacer(c net.Conn) *Pacer {
-	switch c := c.(type) {
-	case interface{ NetConn() net.Conn }:
-		return findPacer(c.NetConn())
-	case interface{ pacer() *Pacer }:
-		return c.pacer()
+	if raw, ok := Layer[interface{ pacer() *Pacer }](c); ok {
+		return raw.pacer()
 	}
 	return new(Pacer)
 }

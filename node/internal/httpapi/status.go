@@ -149,11 +149,8 @@ func (a *API) moves(ctx context.Context) []answers.ConsoleMove {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	out := []answers.ConsoleMove{}
-	rep, err := callAdmin(ctx, a, "", (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
-	if err != nil {
-		return out
-	}
-	for _, m := range rep.Moves {
+	rep, _ := callAdmin(ctx, a, "", (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
+	for _, m := range rep.GetMoves() {
 		if m.State != answers.MoveDone && m.State != answers.MoveAborted {
 			out = append(out, answers.ConsoleMoveOf(m))
 		}

@@ -36,8 +36,8 @@ type TrafficRecorder struct {
 	// Top is the sampler for the node's requests. The TrafficRecorder tells it when a sampling period ends.
 	Top *traffic.Sampler
 
-	stop context.CancelFunc
-	done sync.WaitGroup
+	// Close stops the sampling.
+	Close func()
 
 	mu      sync.Mutex
 	last    counts
@@ -46,14 +46,12 @@ type TrafficRecorder struct {
 
 // RecordTraffic starts a TrafficRecorder that periodically samples the given functions' cumulative counters.
 func RecordTraffic(snapshot func() []dispatch.Series, work func() Work) *TrafficRecorder {
-	ctx, stop := context.WithCancel(context.Background())
-	r := &TrafficRecorder{stop: stop, Top: traffic.NewSampler(time.Now())}
-	r.done.Go(func() {
+	r := &TrafficRecorder{Top: traffic.NewSampler(time.Now())}
+	r.Close = notify.Background(context.Background(), func(ctx context.Context) {
 		for notify.Pause(ctx, traffic.Period) {
 			r.Top.Rotate(time.Now())
 		}
-	})
-	r.done.Go(func() {
+	}, func(ctx context.Context) {
 		for {
 			end := time.Now().Truncate(Interval).Add(Interval)
 			if !notify.Pause(ctx, time.Until(end)) {
@@ -65,12 +63,6 @@ func RecordTraffic(snapshot func() []dispatch.Series, work func() Work) *Traffic
 		}
 	})
 	return r
-}
-
-// Close stops the sampling.
-func (r *TrafficRecorder) Close() {
-	r.stop()
-	r.done.Wait()
 }
 
 // Samples returns the history, oldest first. The caller must not change the samples.

@@ -25,6 +25,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/internal/wire/connlimit"
 	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 )
@@ -33,7 +34,7 @@ import (
 type Config struct {
 	// Ready returns nil if the node is serving, and otherwise the reason why it is not.
 	Ready func() error
-	// Collectors are the node's metrics. Process and Go runtime metrics are added automatically.
+	// Collectors are the node's metrics. Those of the process, the Go runtime and the certificates are added.
 	Collectors []prometheus.Collector
 	Pprof      bool
 	// Hosts lists the host names that requests for metrics and profiles may use.
@@ -90,7 +91,8 @@ func ServeHandler(ln net.Listener, h http.Handler, secure *tls.Config, log *zap.
 	s := &Server{addr: ln.Addr(), conns: conns, done: make(chan struct{}), http: &http.Server{
 		Handler: withCaller(h), ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			ctx = context.WithValue(ctx, lingeringKey{}, lingeringOf(c))
+			lingering, _ := tcp.Layer[*lingeringConn](c) // It is nil without TLS.
+			ctx = context.WithValue(ctx, lingeringKey{}, lingering)
 			return context.WithValue(ctx, guestKey{}, connlimit.GuestOf(c))
 		},
 		MaxHeaderBytes: maxHeaderBytes, ErrorLog: zap.NewStdLog(log.WithOptions(zap.IncreaseLevel(zap.ErrorLevel))),
@@ -152,6 +154,7 @@ func Handler(cfg Config) (http.Handler, error) {
 		collectors.NewGoCollector(collectors.WithGoCollectorRuntimeMetrics(pauses)),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		buildMetric(),
+		expiry.Collector(cfg.Hosts.Certs),
 	}, cfg.Collectors...)
 	for _, c := range cs {
 		if err := reg.Register(c); err != nil {

@@ -1,7 +1,6 @@
 package httpd
 
 import (
-	"crypto/tls"
 	"io"
 	"net"
 	"sync/atomic"
@@ -41,15 +40,6 @@ func (c *lingeringConn) Close() error {
 		defer c.Conn.Close()
 		_, _ = io.Copy(io.Discard, c.Conn)
 	}()
-	return nil
-}
-
-// lingeringOf returns the connection beneath a TLS connection, or nil without TLS.
-func lingeringOf(c net.Conn) *lingeringConn {
-	if secure, ok := c.(*tls.Conn); ok {
-		lingering, _ := secure.NetConn().(*lingeringConn)
-		return lingering
-	}
 	return nil
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -73,9 +72,7 @@ func (im *importing) countPerSet(total uint64) (map[string]uint64, error) {
 // watchRoom sets lacksRoom once a store is down to its reserve. The import may not be the only writer to that disk.
 func (im *importing) watchRoom(ctx context.Context) (lacksRoom *atomic.Pointer[error], stop func()) {
 	lacksRoom = new(atomic.Pointer[error])
-	ctx, cancel := context.WithCancel(ctx)
-	var watching sync.WaitGroup
-	watching.Go(func() {
+	return lacksRoom, notify.Background(ctx, func(ctx context.Context) {
 		for len(im.targetSets) > 0 && notify.Pause(ctx, roomPoll) {
 			view, err := allsets.Ask(ctx, im.App)
 			if err != nil {
@@ -90,8 +87,4 @@ func (im *importing) watchRoom(ctx context.Context) (lacksRoom *atomic.Pointer[e
 			}
 		}
 	})
-	return lacksRoom, func() {
-		cancel()
-		watching.Wait()
-	}
 }
