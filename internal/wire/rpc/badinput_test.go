@@ -199,10 +199,14 @@ func TestInvalidGRPCCallsAreRejectedWithStatusAndMessage(t *testing.T) {
 	f := start(t, Options{})
 	const alloc = "/seqsvr.v1.Seq/Alloc"
 	var bomb bytes.Buffer
-	z := gzip.NewWriter(&bomb)
+	z, _ := gzip.NewWriterLevel(&bomb, gzip.BestCompression)
 	z.Write(make([]byte, 100<<20))
 	z.Close()
 	packed := append(append([]byte{1}, be(uint32(bomb.Len()))...), bomb.Bytes()...)
+	if len(packed) > streamWindowBytes {
+		// This client ignores flow control, so the server would reset the stream unless its handler already reads.
+		t.Fatalf("the bomb of %d bytes does not fit the stream's window", len(packed))
+	}
 	cases := []struct {
 		name, path string
 		extra      []string
