@@ -2,7 +2,6 @@ package storesvr
 
 import (
 	"context"
-	"regexp"
 	"runtime"
 	"testing"
 	"testing/synctest"
@@ -62,15 +61,6 @@ func (e observedKeys) Get(k terms.Key) (state.Record, bool) {
 	return e.Backend.Get(k)
 }
 
-// waitsToApply reports whether the state machine is blocked waiting for readers to release the
-// state lock.
-func waitsToApply() bool {
-	stacks := make([]byte, 1<<20)
-	return applierWaits.Match(stacks[:runtime.Stack(stacks, true)])
-}
-
-var applierWaits = regexp.MustCompile(`RWMutex\)\.Lock\(.*\n.*\n.*fsm\)\.change\(`)
-
 // A large read must not hold the state lock throughout, because that would block writes and lease
 // renewals.
 func TestLargeReadReleasesLockPeriodically(t *testing.T) {
@@ -103,11 +93,11 @@ func TestLargeReadReleasesLockPeriodically(t *testing.T) {
 					_, err := n.group.Propose(context.Background(), state.SetDraining{Node: "a1", Draining: true})
 					proposed <- err
 				}()
-				for !waitsToApply() {
+				for !n.group.ApplyWaits() {
 					runtime.Gosched()
 				}
 			}
-			if waitsToApply() {
+			if n.group.ApplyWaits() {
 				waited++
 			}
 		}

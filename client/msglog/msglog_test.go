@@ -7,12 +7,16 @@ import (
 	"testing"
 
 	_ "github.com/lib/pq"
+	"go.uber.org/goleak"
 
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
 	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
+
+// The goroutines of a Log must end with the calls that they work for.
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, testenv.IgnoreKitex()...) }
 
 // The module in ./databases runs the same suite with pgx, MariaDB and SQLite. This driver has no
 // dependencies, so it adds none to the SDK.

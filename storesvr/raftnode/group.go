@@ -92,6 +92,15 @@ func (g *Group) Status() Status {
 // read lock can deadlock.
 func (g *Group) Read(f func(*state.State)) error { return g.fsm.read(f) }
 
+// ApplyWaits reports whether a change is waiting for the readers of the state. Tests ask it inside [Group.Read].
+func (g *Group) ApplyWaits() bool {
+	if !g.fsm.mu.TryRLock() {
+		return true
+	}
+	g.fsm.mu.RUnlock()
+	return false
+}
+
 // ReadFeed returns the changes of exact spaces that this store has applied after a position.
 func (g *Group) ReadFeed(ctx context.Context, q *seqpb.FeedRequest) (*seqpb.FeedPage, error) {
 	return changefeed.Serve(ctx, q, func(read func(*changefeed.Log)) error {

@@ -5,9 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"runtime/pprof"
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -38,41 +35,32 @@ type batches struct {
 	turns gate
 	// members counts the calls that have joined a queue.
 	members atomic.Int64
-	// label marks the test's goroutines, and prefix begins the names of its conversations.
-	label, prefix string
+	// prefix begins the names of the test's conversations.
+	prefix string
 }
 
 var batchTests atomic.Int64
 
 func (d Database) startBatches(t *testing.T) *batches {
-	b := &batches{T: t, d: d, counted: &counter{driver: d.Open(t).Driver(), source: d.Source}, grace: time.Hour, scripts: map[string][]client.Result{}}
-	b.label = fmt.Sprintf("batch%d-", batchTests.Add(1))
-	b.prefix = b.label
-	b.db = sql.OpenDB(b.counted)
-	t.Cleanup(func() { b.db.Close() })
+	b := &batches{T: t, d: d, grace: time.Hour, scripts: map[string][]client.Result{}}
+	b.prefix = fmt.Sprintf("batch%d-", batchTests.Add(1))
+	b.db, b.counted = d.openCounted(t)
 	t.Cleanup(func() {
 		b.awaitIdle()
 		if n := b.counted.cancelledCommits.Load(); n > 0 {
 			t.Errorf("%d commits were cancelled", n)
 		}
 	})
-	ctx, cancel := context.WithTimeout(pprof.WithLabels(t.Context(), pprof.Labels("test", b.label)), Timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), Timeout)
 	t.Cleanup(cancel)
-	pprof.SetGoroutineLabels(ctx)
 	b.ctx = ctx
 	return b
 }
 
-// awaitIdle waits until none of the test's goroutines is in package msglog.
+// awaitIdle waits until the work that has outlasted its calls has given back all connections.
 func (b *batches) awaitIdle() {
 	b.Helper()
-	testenv.Eventually(b, Timeout, "the log's goroutines have ended", func() bool {
-		var profile strings.Builder
-		must(b, pprof.Lookup("goroutine").WriteTo(&profile, 1))
-		return !slices.ContainsFunc(strings.Split(profile.String(), "\n\n"), func(stack string) bool {
-			return strings.Contains(stack, strconv.Quote(b.label)) && strings.Contains(stack, "/msglog.")
-		})
-	})
+	testenv.Eventually(b, Timeout, "no connection is in use", func() bool { return b.db.Stats().InUse == 0 })
 }
 
 // member is the context of one call. A call that shares transactions first asks for Done when it waits in the queue.
@@ -281,8 +269,7 @@ func (b *batches) rows(room string) string {
 
 // insertVoid adds a row that covers the numbers from seq to last, without the fence's checks.
 func (b *batches) insertVoid(room any, seq, last int64) {
-	_, err := b.db.Exec(fmt.Sprintf("INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES ('%s', %d, %d, 0)", b.room(room), seq, last))
-	must(b, err)
+	Exec(b, b.db, fmt.Sprintf("INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES ('%s', %d, %d, 0)", b.room(room), seq, last))
 }
 
 // reads checks what a reader gets from the start of a conversation.

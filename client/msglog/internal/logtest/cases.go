@@ -176,8 +176,7 @@ var cases = map[string]func(room){
 	},
 	"a clock that is ahead only delays": func(r room) {
 		r.append("b", 2, 2)
-		_, err := r.db.Exec("UPDATE messages SET created_ms = 2 * created_ms WHERE conversation = '" + r.Name() + "'")
-		must(r, err)
+		Exec(r, r.db, "UPDATE messages SET created_ms = 2 * created_ms WHERE conversation = '"+r.Name()+"'")
 		r.reads(0, "2:b")
 	},
 	"a retry with a forgotten request ID is one message": func(r room) {
@@ -224,8 +223,7 @@ var cases = map[string]func(room){
 		r.reads(3, "purged 1002:e")
 	},
 	"other writes commit with the message or not at all": func(r room) {
-		_, err := r.db.Exec("CREATE TABLE outbox (seq BIGINT)")
-		must(r, err)
+		Exec(r, r.db, "CREATE TABLE outbox (seq BIGINT)")
 		for _, result := range []error{errors.New("refused"), nil, nil} {
 			_, err := r.log(1, 2).AppendWith(r.Context(), r.Name(), "a", []byte("a\x00\xff"), func(tx *sql.Tx, seq int64) error {
 				_, err := tx.Exec(fmt.Sprintf("INSERT INTO outbox VALUES (%d)", seq))
@@ -359,8 +357,7 @@ var cases = map[string]func(room){
 			rows = append(rows, fmt.Sprintf("%d, %[1]d, 1, NULL", seq))
 		}
 		for _, row := range rows {
-			_, err := r.db.Exec("INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES ('" + r.Name() + "', " + row + ")")
-			must(r, err)
+			Exec(r, r.db, "INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES ('"+r.Name()+"', "+row+")")
 		}
 		r.pages("purged 5:a 1000:b")
 		r.append("c", 1002, 4, 38, 1001, 1002)
@@ -373,10 +370,7 @@ var cases = map[string]func(room){
 		r.append("a", 1, 1)
 		r.append("b", 3, 3)
 		r.append("b", 3, 4)
-		names := []string{"a\x00", strings.ToUpper(r.Name())}
-		for i := range 250 {
-			names = append(names, fmt.Sprint("empty", i))
-		}
+		names := append([]string{"a\x00", strings.ToUpper(r.Name())}, numbered("empty", 250)...)
 		latest, err := r.log().Latest(r.Context(), append(names, r.Name()))
 		m := latest[r.Name()]
 		if err != nil || len(latest) != 1 || m.Seq != 3 || m.ID != "b" || string(m.Body) != "b\x00\xff" || m.Time.Before(start) {

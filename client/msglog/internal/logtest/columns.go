@@ -1,7 +1,6 @@
 package logtest
 
 import (
-	"database/sql"
 	"errors"
 	"fmt"
 	"maps"
@@ -19,9 +18,7 @@ import (
 // addedColumns runs the cases twice. The second time, the table has a column for each word of the
 // statements that they sent the first time.
 func (d Database) addedColumns(t *testing.T) {
-	counted := &counter{driver: d.Open(t).Driver(), source: d.Source}
-	db := sql.OpenDB(counted)
-	defer db.Close()
+	db, counted := d.openCounted(t)
 	var columns []string
 	for _, name := range []string{"none", "all"} {
 		d.recreateTable(t, db, columns)

@@ -2,11 +2,13 @@ package logtest
 
 import (
 	"context"
+	"database/sql"
 	"database/sql/driver"
 	"errors"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"testing"
 )
 
 // counter is a driver.Connector that counts statements. Its connections hide the driver's optional
@@ -38,6 +40,14 @@ type counter struct {
 }
 
 type tenant struct{}
+
+// openCounted returns a new pool whose statements are counted, and which is closed when the test ends.
+func (d Database) openCounted(t testing.TB) (*sql.DB, *counter) {
+	counted := &counter{driver: d.Open(t).Driver(), source: d.Source}
+	db := sql.OpenDB(counted)
+	t.Cleanup(func() { db.Close() })
+	return db, counted
+}
 
 func (c *counter) Driver() driver.Driver { return c.driver }
 

@@ -2,7 +2,6 @@ package logtest
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,14 +14,9 @@ import (
 )
 
 func (d Database) fanOutStatements(t *testing.T) {
-	counted := &counter{driver: d.Open(t).Driver(), source: d.Source}
-	db := sql.OpenDB(counted)
-	defer db.Close()
+	db, counted := d.openCounted(t)
 	log := d.newLog(t, db, newNumbers(t), 0)
-	inboxes := make([]string, 501)
-	for i := range inboxes {
-		inboxes[i] = fmt.Sprint("inbox", i)
-	}
+	inboxes := numbered("inbox", 501)
 	_, err := log.Read(t.Context(), inboxes[0], 0, 1) // This checks the table.
 	must(t, err)
 	const body = "\x00\xffé"
@@ -114,10 +108,7 @@ func (d Database) fanOutBesideADeadSet(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), Timeout)
 	defer cancel()
 	db, numbers := d.Open(t), clienttest.Start(t, 1).Client(t, client.WithBudget(Timeout))
-	inboxes := make([]string, 502)
-	for i := range inboxes {
-		inboxes[i] = fmt.Sprint("member", i)
-	}
+	inboxes := numbered("member", 502)
 	var patience time.Duration
 	failAtOnce := func(ctx context.Context, _ int) {
 		deadline, _ := ctx.Deadline()

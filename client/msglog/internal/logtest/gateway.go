@@ -37,11 +37,10 @@ type gateway struct {
 func (d Database) startGateway(t *testing.T, grace time.Duration) *gateway {
 	ctx, cancel := context.WithTimeout(t.Context(), Timeout)
 	t.Cleanup(cancel)
-	g := &gateway{T: t, ctx: ctx, counted: &counter{driver: d.Open(t).Driver(), source: d.Source}, db: d.Open(t), cluster: clienttest.Start(t, 1)}
+	db, counted := d.openCounted(t)
+	g := &gateway{T: t, ctx: ctx, counted: counted, db: d.Open(t), cluster: clienttest.Start(t, 1)}
 	g.numbers = g.cluster.Client(t, client.WithBudget(Timeout))
 	g.writer = d.newLog(t, g.db, g.numbers, grace)
-	db := sql.OpenDB(g.counted)
-	t.Cleanup(func() { db.Close() })
 	var err error
 	g.Gateway, err = d.newLog(t, db, nil, grace).NewGateway(ctx, g.numbers, func(error) { g.errors.Add(1) })
 	must(t, err)
@@ -222,8 +221,7 @@ func (d Database) slowDevice(t *testing.T) {
 	for n := 1; n <= messages; n++ {
 		want, rows = append(want, fmt.Sprint(n, ":", n)), append(rows, fmt.Sprintf("('%s', %d, %[2]d, 0, '%[2]d')", g.room("room"), n))
 	}
-	_, err := g.db.Exec("INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES " + strings.Join(rows, ", "))
-	must(t, err)
+	Exec(t, g.db, "INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES "+strings.Join(rows, ", "))
 	g.abandon("room", messages)
 	g.expect(fast, strings.Join(want, " "))
 	if cursor := slow.Cursor(); cursor != 0 {

@@ -18,9 +18,7 @@ func (d Database) statementTexts(t *testing.T) {
 	const longest = 32
 	// The padded lists have 6 lengths here, in 7 statements.
 	textsMax := map[msglog.Dialect]int{msglog.PostgreSQL: 16, msglog.MySQL: 48, msglog.SQLite: 48}[d.Dialect]
-	counted := &counter{driver: d.Open(t).Driver(), source: d.Source}
-	db := sql.OpenDB(counted)
-	defer db.Close()
+	db, counted := d.openCounted(t)
 	ctx, numbers := t.Context(), newNumbers(t)
 	log := d.newLog(t, db, numbers, time.Millisecond)
 	_, err := log.Read(ctx, "gappy", 0, 1)
@@ -71,9 +69,7 @@ func (d Database) blockedInboxes(t *testing.T) {
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	defer cancel()
-	counted := &counter{driver: d.Open(t).Driver(), source: d.Source}
-	db := sql.OpenDB(counted)
-	defer db.Close()
+	db, counted := d.openCounted(t)
 	db.SetMaxOpenConns(pool)
 	log := d.newLog(t, db, nil, time.Millisecond)
 

@@ -1,7 +1,6 @@
 package logtest
 
 import (
-	"database/sql"
 	"fmt"
 	"strings"
 	"testing"
@@ -108,15 +107,10 @@ func (d Database) hangFanOut(g *gateway, members int) (commit func()) {
 		tx := g.beginFanOut(members, "a")
 		return func() { must(g, tx.Commit()) }
 	}
-	writer := &counter{driver: g.counted.driver, source: d.Source}
-	db := sql.OpenDB(writer)
-	g.Cleanup(func() { db.Close() })
+	db, writer := d.openCounted(g)
 	resume := writer.commits.hold(1)
 	g.Cleanup(resume)
-	inboxes := make([]string, members)
-	for i := range inboxes {
-		inboxes[i] = g.room(i)
-	}
+	inboxes := numbered(g.room(""), members)
 	log := d.newLog(g, db, g.numbers, time.Hour)
 	fanOut := inBackground(func() error {
 		_, err := log.AppendMany(g.ctx, inboxes, "a", nil)

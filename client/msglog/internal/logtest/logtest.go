@@ -5,6 +5,7 @@ package logtest
 import (
 	"database/sql"
 	"maps"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -45,6 +46,14 @@ func Exec(t testing.TB, db *sql.DB, statements ...string) {
 	}
 }
 
+// numbered returns n names, which are the prefix followed by 0, 1 and so on.
+func numbered(prefix string, n int) (names []string) {
+	for i := range n {
+		names = append(names, prefix+strconv.Itoa(i))
+	}
+	return names
+}
+
 // inBackground starts a call, and returns a function that waits for its error.
 func inBackground(call func() error) (result func() error) {
 	done := make(chan error, 1)
@@ -63,8 +72,7 @@ func (d Database) newLog(t testing.TB, db *sql.DB, numbers msglog.Allocator, gra
 func Run(t *testing.T, d Database) {
 	db := d.Open(t)
 	for range 2 {
-		_, err := db.Exec(d.newLog(t, db, nil, 0).Schema())
-		must(t, err)
+		Exec(t, db, d.newLog(t, db, nil, 0).Schema())
 	}
 	d.runWrites(t)
 	t.Run("lists of any length share few statement texts", d.statementTexts)
