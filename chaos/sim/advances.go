@@ -15,9 +15,7 @@ func injectAdvance(x *nemesis) bool {
 	if !x.quiet([]string{advanceHost}) {
 		return false
 	}
-	end := x.begin(history.Fault{Name: "advance", Node: key}, advanceHost)
-	x.wg.Go(func() {
-		defer end()
+	return x.during(history.Fault{Name: "advance", Node: key}, []string{advanceHost}, func() {
 		operator, err := x.c.dial(advanceHost, uint64(x.c.opt.Clients)+1)
 		if err != nil {
 			return
@@ -32,7 +30,6 @@ func injectAdvance(x *nemesis) bool {
 		defer x.c.recorder.Fault(history.Fault{Name: "advanced", Node: key, Losses: 1, Keys: []string{key}})()
 		_, _ = operator.Advance(ctx, load.Key(key), current+by)
 	})
-	return true
 }
 
 const advanceHost = "advancer"

@@ -114,7 +114,7 @@ var disasterTraps = []trap{
 			node, _ := p.mustAlloc(one, 5, 10*time.Second)
 			p.expectLoss(node)
 			p.cutOff(node, p.storeIDs)
-			rep, err := network.AdminConn(p.net.Dial(p.from, rpcAddr(p.leader()))).SetLease(context.Background(), &seqpb.SetLeaseRequest{TtlMs: 1500})
+			rep, err := network.Call(context.Background(), p.net.Dial(p.from, rpcAddr(p.leader())), "SetLease", seqpb.Admin.SetLease, &seqpb.SetLeaseRequest{TtlMs: 1500})
 			p.must(err == nil && !refused(rep.Refusal), "%v %v", rep, err)
 			p.crashStore(p.leader(), false)
 			p.mustAllocAt(p.other(node), one, 5, 20*time.Second)

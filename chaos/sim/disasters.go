@@ -31,9 +31,7 @@ func injectStaleArena(x *nemesis) bool {
 	if !x.awaitQuiet(busy) || !slices.Contains(x.c.runningAllocs(), id) {
 		return false
 	}
-	end := x.begin(history.Fault{Name: "stale-arena", Node: id, Losses: 1}, busy...)
-	x.wg.Go(func() {
-		defer end()
+	return x.during(history.Fault{Name: "stale-arena", Node: id, Losses: 1}, busy, func() {
 		x.sleep(x.c.opt.TTL) // wait for a session with the current leader
 		copied := x.c.copyArena(id)
 		if !x.sleep(age) {
@@ -45,7 +43,6 @@ func injectStaleArena(x *nemesis) bool {
 		x.c.startAlloc(id)
 		x.sleep(x.c.opt.TTL)
 	})
-	return true
 }
 
 // injectLoseAllocs crashes all AllocSvrs of a Set at once, with or without losing their arenas.
@@ -89,9 +86,7 @@ func injectLoseDisks(x *nemesis) bool {
 	members := x.c.members(set)
 	lost := slices.Concat(members, members)[first : first+n]
 	minority := n <= (len(members)-1)/2
-	end := x.begin(history.Fault{Name: "lose-disks", Node: lost[0], Losses: len(set.allocs)}, busy...)
-	x.wg.Go(func() {
-		defer end()
+	return x.during(history.Fault{Name: "lose-disks", Node: lost[0], Losses: len(set.allocs)}, busy, func() {
 		put := x.c.emptyDrives(lost)
 		if old {
 			put = x.c.copyDrives(lost)
@@ -109,7 +104,6 @@ func injectLoseDisks(x *nemesis) bool {
 		x.c.restartOn(lost, last, false)
 		x.awaitJoined(lost)
 	})
-	return true
 }
 
 // injectOldStores restarts all stores of a Set from old copies of their disks. If the Set detects
@@ -122,9 +116,7 @@ func injectOldStores(x *nemesis) bool {
 		return false
 	}
 	members := x.c.members(set)
-	end := x.begin(history.Fault{Name: "old-stores", Losses: len(set.allocs)}, busy...)
-	x.wg.Go(func() {
-		defer end()
+	return x.during(history.Fault{Name: "old-stores", Losses: len(set.allocs)}, busy, func() {
 		put := x.c.copyDrives(members)
 		index := x.c.owners.index(set.name)
 		x.sleep(age)
@@ -132,7 +124,6 @@ func injectOldStores(x *nemesis) bool {
 		x.c.owners.rewound(set.name, index)
 		x.c.reopen(set)
 	})
-	return true
 }
 
 // powerLossDrive is a disk that keeps only synced data when the power fails.
@@ -186,9 +177,7 @@ func injectRot(x *nemesis) bool {
 	if !ok || x.c.opt.Files == "" {
 		return false
 	}
-	end := x.begin(history.Fault{Name: "rot", Node: id}, id)
-	x.wg.Go(func() {
-		defer end()
+	return x.during(history.Fault{Name: "rot", Node: id}, []string{id}, func() {
 		x.c.crashStore(id, false)
 		d := x.c.swapDisk(id, nil).(fileDrive)
 		x.c.swapDisk(id, d)
@@ -206,7 +195,6 @@ func injectRot(x *nemesis) bool {
 		x.c.startStore(id)
 		x.awaitJoined([]string{id})
 	})
-	return true
 }
 
 // awaitJoined waits until stores with empty or stale disks have caught up.
@@ -281,16 +269,12 @@ func (c *Cluster) reopen(set *simSet) {
 	c.noteRestore(set)
 	end := c.recorder.Fault(history.Fault{Name: "reopen", Margin: int64(margin), Losses: 1})
 	defer end()
-	for range operatorTries {
-		done := c.operateAt(set, nil, func(ctx context.Context, addr string, op *network.Process) bool {
-			rep, err := network.AdminConn(c.net.Dial(op, addr)).ReopenSet(ctx, &seqpb.ReopenSetRequest{Margin: uint64(margin)})
-			return err == nil && !refused(rep.Refusal) || c.await(set, time.Second, opened)
-		})
-		if done {
-			return
-		}
+	done := c.insistAt(set, func(ctx context.Context, leader network.Conn) bool {
+		return accepted(network.Call(ctx, leader, "ReopenSet", seqpb.Admin.ReopenSet, &seqpb.ReopenSetRequest{Margin: uint64(margin)})) || c.await(set, time.Second, opened)
+	})
+	if !done {
+		c.monitor.violation("set %s cannot be reopened", set.name)
 	}
-	c.monitor.violation("set %s cannot be reopened", set.name)
 }
 
 // noteRestore allows a Set's counters to jump by a margin; see expectNoJumps.

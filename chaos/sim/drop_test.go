@@ -88,8 +88,7 @@ func (p *dropPlay) requestDrop() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	q := &seqpb.SpaceSetRequest{Space: &seqpb.Space{Name: doomed.Name}, Setting: status.SettingDropped}
-	rep, err := network.SetAdminConn(p.net.Dial(p.net.Start("op"), rpcAddr(leader))).SpaceSet(ctx, q)
-	return err == nil && !refused(rep.Refusal)
+	return accepted(network.Call(ctx, p.net.Dial(p.net.Start("op"), rpcAddr(leader)), "SpaceSet", seqpb.Control.SpaceSet, q))
 }
 
 // drop takes the steps of seqctl space drop, and begins again after each failure, until stop is closed. It

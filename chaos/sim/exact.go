@@ -39,22 +39,20 @@ func (c *Cluster) addExactSpace() {
 
 // putSpace creates a space, and reports whether the leader confirmed the request.
 func (c *Cluster) putSpace(q *seqpb.SpaceAddRequest) (done bool) {
-	return c.operateAt(c.sets[0], nil, func(ctx context.Context, addr string, op *network.Process) bool {
+	return c.operateAt(c.sets[0], nil, func(ctx context.Context, leader network.Conn) bool {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		rep, err := network.SetAdminConn(c.net.Dial(op, addr)).SpaceAdd(ctx, q)
-		return err == nil && !refused(rep.Refusal)
+		return accepted(network.Call(ctx, leader, "SpaceAdd", seqpb.SetAdmin.SpaceAdd, q))
 	})
 }
 
 // switchSpace changes a space's mode, and reports whether the leader confirmed the request.
 func (c *Cluster) switchSpace(name string, exact bool, stop <-chan struct{}) (done bool) {
 	q := &seqpb.SpaceSetRequest{Space: &seqpb.Space{Name: name, Exact: exact}, Setting: status.SettingExact}
-	return c.operateAt(c.sets[0], stop, func(ctx context.Context, addr string, op *network.Process) bool {
+	return c.operateAt(c.sets[0], stop, func(ctx context.Context, leader network.Conn) bool {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		rep, err := network.SetAdminConn(c.net.Dial(op, addr)).SpaceSet(ctx, q)
-		return err == nil && !refused(rep.Refusal)
+		return accepted(network.Call(ctx, leader, "SpaceSet", seqpb.Control.SpaceSet, q))
 	})
 }
 
@@ -74,14 +72,11 @@ func injectSwitchSpace(x *nemesis) bool {
 	if space.Exact {
 		name = "make-ordinary"
 	}
-	end := x.begin(history.Fault{Name: name, Node: space.Name}, space.Name)
-	x.wg.Go(func() {
-		defer end()
+	return x.during(history.Fault{Name: name, Node: space.Name}, []string{space.Name}, func() {
 		if x.c.switchSpace(space.Name, !space.Exact, x.stop) {
 			x.mu.Lock()
 			defer x.mu.Unlock()
 			x.counts[name]++
 		}
 	})
-	return true
 }

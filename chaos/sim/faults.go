@@ -197,14 +197,11 @@ var actions = map[string]action{
 		if !ok || len(x.c.runningOf(x.c.setOf(id))) < 2 {
 			return false
 		}
-		end := x.begin(history.Fault{Name: "drain", Node: id}, id)
-		x.wg.Go(func() {
+		return x.during(history.Fault{Name: "drain", Node: id}, []string{id}, func() {
 			x.c.drain(id, x.stop)
 			x.sleep(d)
 			x.c.undrain(id)
-			end()
 		})
-		return true
 	}},
 	"scale-out": {weight: 4, inject: func(x *nemesis) bool {
 		id, ok := x.idle(x.c.stoppedAllocs())
@@ -220,25 +217,19 @@ var actions = map[string]action{
 		if !ok || len(x.c.runningOf(x.c.setOf(id))) <= min(2, x.c.opt.Allocs) {
 			return false
 		}
-		end := x.begin(history.Fault{Name: "scale-in", Node: id}, id)
-		x.wg.Go(func() {
+		return x.during(history.Fault{Name: "scale-in", Node: id}, []string{id}, func() {
 			x.c.stopAlloc(id)
-			end()
 		})
-		return true
 	}},
 	"restart-alloc": {weight: 5, inject: func(x *nemesis) bool {
 		id, ok := x.alloc()
 		if !ok {
 			return false
 		}
-		end := x.begin(history.Fault{Name: "restart-alloc", Node: id}, id)
-		x.wg.Go(func() {
+		return x.during(history.Fault{Name: "restart-alloc", Node: id}, []string{id}, func() {
 			x.c.stopAlloc(id)
 			x.c.startAlloc(id)
-			end()
 		})
-		return true
 	}},
 	"flap": {weight: 3, inject: func(x *nemesis) bool {
 		var pauses [8]time.Duration
@@ -249,17 +240,14 @@ var actions = map[string]action{
 		if !ok {
 			return false
 		}
-		end := x.begin(history.Fault{Name: "flap", Node: id, Losses: 1}, id)
-		x.wg.Go(func() {
+		return x.during(history.Fault{Name: "flap", Node: id, Losses: 1}, []string{id}, func() {
 			for i := 0; i < len(pauses); i += 2 {
 				x.c.crashAlloc(id, false)
 				x.sleep(pauses[i])
 				x.c.startAlloc(id)
 				x.sleep(pauses[i+1])
 			}
-			end()
 		})
-		return true
 	}},
 	"rolling-restart": {weight: 2, inject: func(x *nemesis) bool {
 		set := x.set()
@@ -267,16 +255,13 @@ var actions = map[string]action{
 		if !x.quiet(set.machines) {
 			return false
 		}
-		end := x.begin(history.Fault{Name: "rolling-restart"}, stores...)
-		x.wg.Go(func() {
+		return x.during(history.Fault{Name: "rolling-restart"}, stores, func() {
 			for _, id := range stores {
 				x.c.stopStore(id)
 				x.c.startStore(id)
 				x.sleep(time.Second)
 			}
-			end()
 		})
-		return true
 	}},
 	"lose-allocs":       {weight: 2, inject: injectLoseAllocs},
 	"lose-disks":        {weight: 3, inject: injectLoseDisks},

@@ -85,6 +85,23 @@ func has(b *state.Batch, kind state.OpKind) bool {
 	return b != nil && slices.ContainsFunc(b.Ops, func(op state.Op) bool { return op.Kind == kind })
 }
 
+// catch sets the network's hook to wait for the first message of a step from or to one of the AllocSvrs, and reports
+// which one that is. Unless hold is nil, the message waits until it is closed. The caller must remove the hook.
+func (c *Cluster) catch(step handoverStep, allocs []string, hold <-chan struct{}) <-chan string {
+	reached := make(chan string, 1)
+	var once sync.Once
+	c.net.Hook(func(m *network.Message) (v network.Verdict) {
+		if at := slices.IndexFunc(allocs, func(a string) bool { return a == m.From || a == m.To }); at >= 0 && step.is(m) {
+			once.Do(func() {
+				reached <- allocs[at]
+				v.Hold = hold
+			})
+		}
+		return v
+	})
+	return reached
+}
+
 // injectBrokenHandover drains an AllocSvr, and kills an AllocSvr of its Set at one step of the
 // handover: the drained one, or the one that sends or receives that step's message.
 func injectBrokenHandover(x *nemesis) bool {
@@ -101,14 +118,7 @@ func injectBrokenHandover(x *nemesis) bool {
 		return false
 	}
 	end := x.begin(history.Fault{Name: "broken-handover", Node: id, Losses: 1}, hosts...)
-	reached := make(chan string, 1)
-	var once sync.Once
-	x.c.net.Hook(func(m *network.Message) network.Verdict {
-		if at := slices.IndexFunc(allocs, func(a string) bool { return a == m.From || a == m.To }); at >= 0 && step.is(m) {
-			once.Do(func() { reached <- allocs[at] })
-		}
-		return network.Verdict{}
-	})
+	reached := x.c.catch(step, allocs, nil)
 	x.wg.Go(func() {
 		defer end()
 		var drain sync.WaitGroup

@@ -120,8 +120,8 @@ func (p *manySetsPlay) keyIn(space terms.Space, r sets.Range) string {
 	}
 }
 
-func (p *manySetsPlay) setAdmin() network.SetAdminConn {
-	return network.SetAdminConn(p.net.Dial(p.from, rpcAddr(p.sets[0].machines[0])))
+func (p *manySetsPlay) directoryStore() network.Conn {
+	return p.net.Dial(p.from, rpcAddr(p.sets[0].machines[0]))
 }
 
 // registerAll and migrateShares work on all Sets at once. Every Set and AllocSvr processes each map
@@ -132,7 +132,7 @@ func (p *manySetsPlay) registerAll() {
 	}
 	for _, set := range p.sets[1:] {
 		p.background(func() {
-			rep, err := p.setAdmin().SetCreate(context.Background(), &seqpb.SetCreateRequest{Name: set.name, Stores: rpcAddrs(set.machines)})
+			rep, err := network.Call(context.Background(), p.directoryStore(), "SetCreate", seqpb.SetAdmin.SetCreate, &seqpb.SetCreateRequest{Name: set.name, Stores: rpcAddrs(set.machines)})
 			if err != nil || refused(rep.Refusal) {
 				p.t.Errorf("set %s is not registered: %v, %v", set.name, err, rep.GetRefusal())
 			}
@@ -203,7 +203,7 @@ func (p *manySetsPlay) checkOwners() {
 // listed address. Only the Set numbered lost may be unreachable.
 func (p *manySetsPlay) checkList(lost int) {
 	began := time.Now()
-	list, err := p.setAdmin().SetList(context.Background(), &seqpb.SetListRequest{})
+	list, err := network.Call(context.Background(), p.directoryStore(), "SetList", seqpb.SetAdmin.SetList, &seqpb.SetListRequest{})
 	testenv.Must(p.t, err)
 	p.t.Logf("Set list: %d bytes in %v", sizeOf(list), time.Since(began))
 	if len(list.Sets) != manySets {

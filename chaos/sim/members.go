@@ -25,9 +25,7 @@ func injectShrinkSet(x *nemesis) bool {
 	if leader == "" || len(leaving) == 0 {
 		return false
 	}
-	end := x.begin(history.Fault{Name: "shrink-set", Node: leader}, set.machines...)
-	x.wg.Go(func() {
-		defer end()
+	return x.during(history.Fault{Name: "shrink-set", Node: leader}, set.machines, func() {
 		for _, id := range leaving[1:] {
 			x.c.removeStore(set, id)
 		}
@@ -42,13 +40,11 @@ func injectShrinkSet(x *nemesis) bool {
 			x.addStore(set, id)
 		}
 	})
-	return true
 }
 
 // tryRemoveStore asks one store, once, to remove another. It reports whether that was confirmed.
 func (c *Cluster) tryRemoveStore(at, out string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	rep, err := network.AdminConn(c.net.Dial(c.net.Start("op"), rpcAddr(at))).RemoveStore(ctx, &seqpb.RemoveStoreRequest{Id: out})
-	return err == nil && !refused(rep.Refusal)
+	return accepted(network.Call(ctx, c.net.Dial(c.net.Start("op"), rpcAddr(at)), "RemoveStore", seqpb.Admin.RemoveStore, &seqpb.RemoveStoreRequest{Id: out}))
 }

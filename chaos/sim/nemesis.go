@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -82,15 +83,10 @@ func newNemesis(c *Cluster, seed uint64) *nemesis {
 }
 
 func (x *nemesis) run(mix Faults, duration, gapMin, gapMax time.Duration) {
-	names := make([]string, 0, len(mix))
-	total := 0
-	for name, w := range mix {
-		if w > 0 {
-			names = append(names, name)
-			total += w
-		}
+	names, total := slices.Sorted(maps.Keys(mix)), 0
+	for _, weight := range mix {
+		total += weight
 	}
-	slices.Sort(names)
 	x.end = time.Now().Add(duration)
 	for total > 0 && time.Now().Before(x.end) {
 		if !x.sleep(x.r.Between(gapMin, gapMax)) {
@@ -165,6 +161,17 @@ func (x *nemesis) begin(f history.Fault, hosts ...string) (end func()) {
 		}
 		x.mu.Unlock()
 	}
+}
+
+// during begins a fault, plays it in the background, and then ends it. It returns true, as an action does that has
+// found its target.
+func (x *nemesis) during(f history.Fault, hosts []string, play func()) bool {
+	end := x.begin(f, hosts...)
+	x.wg.Go(func() {
+		defer end()
+		play()
+	})
+	return true
 }
 
 // The idle method picks a random host that has no active fault.

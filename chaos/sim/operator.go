@@ -9,6 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -16,7 +17,7 @@ const operatorTimeout = 10 * time.Second
 
 // operateAt retries an operation on a Set's current leader until it succeeds, stop is closed or
 // operatorTimeout expires. It reports whether the operation succeeded.
-func (c *Cluster) operateAt(set *simSet, stop <-chan struct{}, try func(ctx context.Context, addr string, op *network.Process) bool) bool {
+func (c *Cluster) operateAt(set *simSet, stop <-chan struct{}, try func(ctx context.Context, leader network.Conn) bool) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), operatorTimeout)
 	defer cancel()
 	op := c.net.Start("op")
@@ -28,7 +29,7 @@ func (c *Cluster) operateAt(set *simSet, stop <-chan struct{}, try func(ctx cont
 		}
 	}()
 	for ctx.Err() == nil {
-		if l := c.leaderOf(set); l != "" && try(ctx, rpcAddr(l), op) {
+		if l := c.leaderOf(set); l != "" && try(ctx, c.net.Dial(op, rpcAddr(l))) {
 			return true
 		}
 		notify.Pause(ctx, 100*time.Millisecond)
@@ -36,11 +37,25 @@ func (c *Cluster) operateAt(set *simSet, stop <-chan struct{}, try func(ctx cont
 	return false
 }
 
+const operatorTries = 6
+
+// insistAt repeats operateAt, for an operation without which the run cannot go on.
+func (c *Cluster) insistAt(set *simSet, try func(ctx context.Context, leader network.Conn) bool) bool {
+	for range operatorTries {
+		if c.operateAt(set, nil, try) {
+			return true
+		}
+	}
+	return false
+}
+
 func refused(r *seqpb.Refusal) bool { return r.GetCode() != seqpb.RefusalCode_REFUSAL_NONE }
 
+func accepted(rep leaderconn.Reply, err error) bool { return err == nil && !refused(rep.GetRefusal()) }
+
 func (c *Cluster) drain(node string, stop <-chan struct{}) {
-	c.operateAt(c.setOf(node), stop, func(ctx context.Context, addr string, op *network.Process) bool {
-		s, err := network.AdminConn(c.net.Dial(op, addr)).Drain(ctx, &seqpb.DrainRequest{Node: node})
+	c.operateAt(c.setOf(node), stop, func(ctx context.Context, leader network.Conn) bool {
+		s, err := network.AdminConn(leader).Drain(ctx, &seqpb.DrainRequest{Node: node})
 		if err != nil {
 			return false
 		}
@@ -58,9 +73,8 @@ func (c *Cluster) drain(node string, stop <-chan struct{}) {
 }
 
 func (c *Cluster) undrain(node string) {
-	c.operateAt(c.setOf(node), nil, func(ctx context.Context, addr string, op *network.Process) bool {
-		rep, err := network.AdminConn(c.net.Dial(op, addr)).Undrain(ctx, &seqpb.DrainRequest{Node: node})
-		return err == nil && !refused(rep.Refusal)
+	c.operateAt(c.setOf(node), nil, func(ctx context.Context, leader network.Conn) bool {
+		return accepted(network.Call(ctx, leader, "Undrain", seqpb.Admin.Undrain, &seqpb.DrainRequest{Node: node}))
 	})
 }
 
@@ -79,9 +93,7 @@ func injectReplaceStore(x *nemesis) bool {
 		return false
 	}
 	in := set.machines[spare]
-	end := x.begin(history.Fault{Name: "replace-store", Node: out}, set.machines...)
-	x.wg.Go(func() {
-		defer end()
+	return x.during(history.Fault{Name: "replace-store", Node: out}, set.machines, func() {
 		var crashed chan struct{}
 		if crash && third != out {
 			crashed = make(chan struct{})
@@ -99,7 +111,6 @@ func injectReplaceStore(x *nemesis) bool {
 		}
 		x.awaitJoined([]string{in})
 	})
-	return true
 }
 
 // addStore starts a store with an empty disk and no peers, adds it to the Set, and waits until it has
@@ -111,8 +122,8 @@ func (x *nemesis) addStore(set *simSet, in string) {
 	c.stores[in].peers, c.stores[in].standalone = nil, false
 	c.mu.Unlock()
 	c.startStore(in)
-	c.changeMembers(set, "add "+in, func(ctx context.Context, a network.AdminConn) (*seqpb.StoreChangeReply, error) {
-		return a.AddStore(ctx, &seqpb.AddStoreRequest{Id: in, RaftAddr: raftAddr(in), Addr: rpcAddr(in)})
+	c.changeMembers(set, "add "+in, func(ctx context.Context, leader network.Conn) (*seqpb.StoreChangeReply, error) {
+		return network.AdminConn(leader).AddStore(ctx, &seqpb.AddStoreRequest{Id: in, RaftAddr: raftAddr(in), Addr: rpcAddr(in)})
 	})
 	c.setMembers(set, func(m []string) []string { return append(m, in) })
 	x.awaitJoined([]string{in})
@@ -127,8 +138,8 @@ func (x *nemesis) replaceStore(set *simSet, out, in string) {
 
 // removeStore removes a store from its Set, and stops it.
 func (c *Cluster) removeStore(set *simSet, out string) {
-	c.changeMembers(set, "remove "+out, func(ctx context.Context, a network.AdminConn) (*seqpb.StoreChangeReply, error) {
-		rep, err := a.RemoveStore(ctx, &seqpb.RemoveStoreRequest{Id: out})
+	c.changeMembers(set, "remove "+out, func(ctx context.Context, leader network.Conn) (*seqpb.StoreChangeReply, error) {
+		rep, err := network.Call(ctx, leader, "RemoveStore", seqpb.Admin.RemoveStore, &seqpb.RemoveStoreRequest{Id: out})
 		if err != nil && strings.Contains(err.Error(), "stop this store") {
 			c.stopStore(out) // the store is the leader and cannot transfer leadership
 		}
@@ -138,24 +149,19 @@ func (c *Cluster) removeStore(set *simSet, out string) {
 	c.stopStore(out)
 }
 
-const operatorTries = 6
-
-func (c *Cluster) changeMembers(set *simSet, what string, change func(context.Context, network.AdminConn) (*seqpb.StoreChangeReply, error)) {
-	for range operatorTries {
-		done := c.operateAt(set, nil, func(ctx context.Context, addr string, op *network.Process) bool {
-			rep, err := change(ctx, network.AdminConn(c.net.Dial(op, addr)))
-			// "There is no store" means that an earlier attempt succeeded but its reply was lost.
-			ok := err == nil && (!refused(rep.Refusal) || strings.HasPrefix(rep.Refusal.Message, "there is no store"))
-			if !ok {
-				c.events.Add("%s: %v %v", what, rep.GetRefusal().GetMessage(), err)
-			}
-			return ok
-		})
-		if done {
-			return
+func (c *Cluster) changeMembers(set *simSet, what string, change func(context.Context, network.Conn) (*seqpb.StoreChangeReply, error)) {
+	done := c.insistAt(set, func(ctx context.Context, leader network.Conn) bool {
+		rep, err := change(ctx, leader)
+		// "There is no store" means that an earlier attempt succeeded but its reply was lost.
+		ok := err == nil && (!refused(rep.Refusal) || strings.HasPrefix(rep.Refusal.Message, "there is no store"))
+		if !ok {
+			c.events.Add("%s: %v %v", what, rep.GetRefusal().GetMessage(), err)
 		}
+		return ok
+	})
+	if !done {
+		c.monitor.violation("set %s: %s: it cannot be done", set.name, what)
 	}
-	c.monitor.violation("set %s: %s: it cannot be done", set.name, what)
 }
 
 // injectSetLease changes a Set's lease duration. The replicated value must take precedence over the
@@ -166,13 +172,9 @@ func injectSetLease(x *nemesis) bool {
 	if !x.quiet([]string{set.name + " leases"}) {
 		return false
 	}
-	end := x.begin(history.Fault{Name: "set-lease", Node: ttl.String()}, set.name+" leases")
-	x.wg.Go(func() {
-		defer end()
-		x.c.operateAt(set, x.stop, func(ctx context.Context, addr string, op *network.Process) bool {
-			rep, err := network.AdminConn(x.c.net.Dial(op, addr)).SetLease(ctx, &seqpb.SetLeaseRequest{TtlMs: uint32(ttl / time.Millisecond)})
-			return err == nil && !refused(rep.Refusal)
+	return x.during(history.Fault{Name: "set-lease", Node: ttl.String()}, []string{set.name + " leases"}, func() {
+		x.c.operateAt(set, x.stop, func(ctx context.Context, leader network.Conn) bool {
+			return accepted(network.Call(ctx, leader, "SetLease", seqpb.Admin.SetLease, &seqpb.SetLeaseRequest{TtlMs: uint32(ttl / time.Millisecond)}))
 		})
 	})
-	return true
 }

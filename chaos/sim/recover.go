@@ -26,9 +26,7 @@ func injectRecover(x *nemesis) bool {
 	}
 	members := c.members(set)
 	survivor, lost := members[pick], slices.Delete(slices.Clone(members), pick, pick+1)
-	end := x.begin(history.Fault{Name: "recover", Node: survivor, Losses: len(set.allocs)}, busy...)
-	x.wg.Go(func() {
-		defer end()
+	return x.during(history.Fault{Name: "recover", Node: survivor, Losses: len(set.allocs)}, busy, func() {
 		c.crashStore(survivor, false)
 		x.sleep(lag)
 		for _, id := range lost {
@@ -52,7 +50,6 @@ func injectRecover(x *nemesis) bool {
 			x.addStore(set, id)
 		}
 	})
-	return true
 }
 
 // returnOldMembers runs stores with data from before a recovery for the given time, during which the

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
-	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -14,7 +13,7 @@ import (
 var resumptionSteps = []handoverStep{
 	{name: "claim", is: carries(func(m *seqpb.SessionUp) bool { return m.Hello.GetClaimMs() != 0 })},
 	{name: "reply to the claim", is: carries(func(m *seqpb.SessionDown) bool { return m.ClaimAgainMs != 0 })},
-	{name: "bootstrap check", is: func(m *network.Message) bool { _, ok := m.Body.(*seqpb.FoundingRequest); return ok }},
+	{name: "bootstrap check", is: carries(func(*seqpb.FoundingRequest) bool { return true })},
 	{name: "handshake", is: carries(func(m *seqpb.SessionUp) bool { return m.Hello != nil && m.Hello.ClaimMs == 0 })},
 	{name: "welcome", is: carries(func(m *seqpb.SessionDown) bool { return m.Welcome != nil })},
 	{name: "first heartbeat", is: carries(func(m *seqpb.SessionUp) bool { return m.Heartbeat != nil })},
@@ -27,17 +26,7 @@ var resumptionSteps = []handoverStep{
 // deliver is closed. resumeUntil returns false if the step did not come; the process then runs.
 func (c *Cluster) resumeUntil(id string, step handoverStep, slow time.Duration, deliver chan struct{}, at func() (dies bool)) bool {
 	<-c.allocs[id].ended
-	reached, abort := make(chan struct{}), make(chan struct{})
-	var once sync.Once
-	c.net.Hook(func(m *network.Message) (v network.Verdict) {
-		if (m.From == id || m.To == id) && step.is(m) {
-			once.Do(func() {
-				close(reached)
-				v.Hold = deliver
-			})
-		}
-		return v
-	})
+	reached, abort := c.catch(step, []string{id}, deliver), make(chan struct{})
 	defer c.net.Hook(nil)
 	var starting sync.WaitGroup
 	starting.Go(func() { c.startAllocSlowly(id, slow, abort) })

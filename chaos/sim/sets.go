@@ -95,12 +95,11 @@ func (c *Cluster) configureMultiSet(cfg *storesvr.Config, h *storeHost, p *netwo
 
 func (c *Cluster) registerSets() {
 	for _, set := range c.sets[1:] {
-		known := c.operateAt(c.sets[0], nil, func(ctx context.Context, addr string, from *network.Process) bool {
-			a := network.SetAdminConn(c.net.Dial(from, addr))
-			list, err := a.SetList(ctx, &seqpb.SetListRequest{})
+		known := c.operateAt(c.sets[0], nil, func(ctx context.Context, leader network.Conn) bool {
+			list, err := network.Call(ctx, leader, "SetList", seqpb.SetAdmin.SetList, &seqpb.SetListRequest{})
 			listed := slices.ContainsFunc(list.GetSets(), func(s *seqpb.SetSummary) bool { return s.Name == set.name })
 			if err == nil && !listed {
-				_, _ = a.SetCreate(ctx, &seqpb.SetCreateRequest{Name: set.name, Stores: rpcAddrs(c.members(set))})
+				_, _ = network.Call(ctx, leader, "SetCreate", seqpb.SetAdmin.SetCreate, &seqpb.SetCreateRequest{Name: set.name, Stores: rpcAddrs(c.members(set))})
 			}
 			return listed
 		})
@@ -124,12 +123,9 @@ func injectMigrate(x *nemesis) bool {
 	if len(ranges) == 0 {
 		return false
 	}
-	end := x.begin(history.Fault{Name: "migrate", Node: from}, r.String())
-	x.wg.Go(func() {
+	return x.during(history.Fault{Name: "migrate", Node: from}, []string{r.String()}, func() {
 		x.c.migrate(from, to, ranges, abort, x.stop)
-		end()
 	})
-	return true
 }
 
 func (c *Cluster) slices() []sets.Range {
@@ -173,8 +169,8 @@ func (c *Cluster) migrate(from, to string, ranges []sets.Range, abort time.Durat
 		q.Ranges = append(q.Ranges, r.Message())
 	}
 	begun := time.Now()
-	c.operateAt(c.sets[0], stop, func(ctx context.Context, addr string, op *network.Process) bool {
-		_, _ = network.SetAdminConn(c.net.Dial(op, addr)).SetMove(ctx, q)
+	c.operateAt(c.sets[0], stop, func(ctx context.Context, leader network.Conn) bool {
+		_, _ = network.Call(ctx, leader, "SetMove", seqpb.SetAdmin.SetMove, q)
 		// Check the directory, because the migration may have started even if the reply was lost.
 		return c.moveOf(ranges[0]) != 0
 	})
@@ -185,8 +181,8 @@ func (c *Cluster) migrate(from, to string, ranges []sets.Range, abort time.Durat
 		time.Sleep(20 * time.Millisecond)
 		if abort > 0 && time.Since(begun) > abort {
 			abort = 0
-			c.operateAt(c.sets[0], stop, func(ctx context.Context, addr string, op *network.Process) bool {
-				_, err := network.SetAdminConn(c.net.Dial(op, addr)).SetAbort(ctx, &seqpb.SetAbortRequest{Id: uint64(id)})
+			c.operateAt(c.sets[0], stop, func(ctx context.Context, leader network.Conn) bool {
+				_, err := network.Call(ctx, leader, "SetAbort", seqpb.SetAdmin.SetAbort, &seqpb.SetAbortRequest{Id: uint64(id)})
 				return err == nil
 			})
 		}

@@ -20,9 +20,8 @@ func (p *play) recreateSet(set string) {
 	p.t.Helper()
 	p.migrateAll(home)
 	s := p.setNamed(set)
-	p.operateAt(p.sets[0], nil, func(ctx context.Context, addr string, op *network.Process) bool {
-		rep, err := network.SetAdminConn(p.net.Dial(op, addr)).SetRetire(ctx, &seqpb.SetRetireRequest{Name: set})
-		return err == nil && !refused(rep.Refusal)
+	p.operateAt(p.sets[0], nil, func(ctx context.Context, leader network.Conn) bool {
+		return accepted(network.Call(ctx, leader, "SetRetire", seqpb.SetAdmin.SetRetire, &seqpb.SetRetireRequest{Name: set}))
 	})
 	p.restartOn(p.members(s), p.emptyDrives(p.members(s)), false)
 	p.registerSets()

@@ -2,11 +2,9 @@ package sim
 
 import (
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
-	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -41,19 +39,10 @@ func injectBrokenTakeover(x *nemesis) bool {
 		return false
 	}
 	end := x.begin(history.Fault{Name: "broken-takeover", Node: id, Losses: 2}, hosts...)
-	reached, resume := make(chan string, 1), make(chan struct{})
-	var once sync.Once
 	x.c.crashAlloc(id, true)
 	x.c.startAlloc(id)
-	x.c.net.Hook(func(m *network.Message) (v network.Verdict) {
-		if at := slices.IndexFunc(allocs, func(a string) bool { return a == m.From || a == m.To }); at >= 0 && step.is(m) {
-			once.Do(func() {
-				reached <- allocs[at]
-				v.Hold = resume
-			})
-		}
-		return v
-	})
+	resume := make(chan struct{})
+	reached := x.c.catch(step, allocs, resume)
 	x.wg.Go(func() {
 		defer end()
 		defer close(resume)

@@ -10,7 +10,7 @@ import (
 type identified interface{ ClusterID() string }
 
 // checkCluster rejects a call if the client expects a different cluster ID, as a real server does.
-func (c conn) checkCluster(server any) error {
+func (c Conn) checkCluster(server any) error {
 	node, ok := server.(identified)
 	if !ok || c.cluster == nil {
 		return nil
@@ -23,7 +23,7 @@ func (c conn) checkCluster(server any) error {
 
 // Probe checks that the AllocSvr at an address is reachable and belongs to the given cluster.
 func (n *Network) Probe(ctx context.Context, from *Process, addr, clusterID string) error {
-	_, err := unary(ctx, n.Dial(from, addr), "Probe", func(node identified, _ context.Context, q *seqpb.FoundingRequest) (*seqpb.FoundingRequest, error) {
+	_, err := Call(ctx, n.Dial(from, addr), "Probe", func(node identified, _ context.Context, q *seqpb.FoundingRequest) (*seqpb.FoundingRequest, error) {
 		return q, status.CheckCluster(node.ClusterID(), clusterID)
 	}, &seqpb.FoundingRequest{})
 	return err

@@ -51,7 +51,7 @@ func (c StoreConn) CommitStream() commitstream.Stream {
 	ctx, cancel := context.WithCancel(c.From.ctx)
 	s := &commitStream{cancel: cancel, pending: map[uint64]commitDone{}}
 	s.connect = sync.OnceValues(func() (*commitClient, error) {
-		client, err := open(conn(c), ctx, commitMethod, commitHandler)
+		client, err := open(Conn(c), ctx, commitMethod, commitHandler)
 		if err != nil {
 			return nil, err
 		}

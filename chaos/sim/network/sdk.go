@@ -71,12 +71,12 @@ type started context.CancelFunc
 func (s started) Cancel() { s() }
 
 func (c clientConn) Gaps(ctx context.Context, req *seqpb.GapsRequest) (*seqpb.GapsReply, error) {
-	rep, err := c.SeqConn.Gaps(ctx, req)
+	rep, err := Call(ctx, Conn(c.SeqConn), "Gaps", seqpb.Seq.Gaps, req)
 	return rep, c.notSent(err)
 }
 
 func (c clientConn) Advance(ctx context.Context, req *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
-	rep, err := unary(ctx, conn(c.SeqConn), "Advance", seqpb.Seq.Advance, req)
+	rep, err := Call(ctx, Conn(c.SeqConn), "Advance", seqpb.Seq.Advance, req)
 	return rep, c.notSent(err)
 }
 

@@ -234,7 +234,7 @@ type stream[U, D any, UP pointer[U], DP pointer[D]] struct {
 // open connects to the process at addr and runs its handler with the server side of a new stream.
 // The stream ends with the caller's context, and breaks if either process dies.
 func open[U, D any, UP pointer[U], DP pointer[D]](
-	c conn, ctx context.Context, method string, handler func(*Process) func(*serverSide[U, D, UP, DP]) error,
+	c Conn, ctx context.Context, method string, handler func(*Process) func(*serverSide[U, D, UP, DP]) error,
 ) (*clientSide[U, D, UP, DP], error) {
 	n, from, addr := c.net, c.From, c.addr
 	dialing := &Message{From: from.Host, To: hostOf(addr), Addr: addr, Method: method + " open"}

@@ -41,7 +41,7 @@ type answer[R any] struct {
 // call delivers a unary request to an address and returns the reply. handler looks up the method on
 // the receiving process, and returns nil if the process does not serve it.
 func call[Q, R any, QP pointer[Q], RP pointer[R]](
-	c conn, ctx context.Context, method string, req QP, handler func(*Process) func(context.Context, QP) (RP, error),
+	c Conn, ctx context.Context, method string, req QP, handler func(*Process) func(context.Context, QP) (RP, error),
 ) (RP, error) {
 	n, from, addr := c.net, c.From, c.addr
 	if from.ctx.Err() != nil {
