@@ -126,7 +126,7 @@ func (w *bitRotCluster) rotStore(t *testing.T, good, file string) {
 	if w.alloc.Running() {
 		must(t, w.alloc.Kill())
 	}
-	must(t, w.alloc.RemoveArena())
+	must(t, w.alloc.RemoveData())
 	if w.store.Running() {
 		must(t, w.store.Kill())
 	}

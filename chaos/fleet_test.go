@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/faults"
 	"github.com/seqsvr/seqsvr/chaos/load"
@@ -12,6 +13,13 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
+
+func TestMain(m *testing.M) {
+	defer testenv.RemoveBinaries()
+	m.Run()
+}
+
+const readyWithin = 30 * time.Second
 
 type fleet struct {
 	faults.Cluster

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 	"github.com/seqsvr/seqsvr/node/answers"
@@ -185,12 +186,7 @@ func TestNewCombinedNodeBesideARunningOlderClusterExits(t *testing.T) {
 			"--listen", clients[i], "--store-listen", stores[i], "--raft-listen", rafts[i], "--admin-listen", admins[i],
 			"--http=", "--redis=", "--lease-ttl", "5s", "--raft-timeout", "1s")
 	}
-	startOld := func(i int) *exec.Cmd {
-		cmd := node(ctx, oldBin, i)
-		must(t, cmd.Start())
-		t.Cleanup(func() { _ = cmd.Wait() }) // The end of ctx has killed it.
-		return cmd
-	}
+	startOld := func(i int) *child.Process { return child.StartFor(t, node(ctx, oldBin, i)) }
 	expectNext := func(at int, want string) {
 		t.Helper()
 		seqctl := filepath.Join(oldBin, "seqctl")
@@ -206,8 +202,7 @@ func TestNewCombinedNodeBesideARunningOlderClusterExits(t *testing.T) {
 	startOld(1)
 	last := startOld(2)
 	expectNext(2, "1")
-	must(t, last.Process.Signal(syscall.SIGTERM))
-	must(t, last.Wait())
+	must(t, last.Stop(ctx, syscall.SIGTERM))
 
 	soon, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

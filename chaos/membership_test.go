@@ -36,7 +36,7 @@ func TestStoresAreAddedReplacedAndRemovedUnderLoad(t *testing.T) {
 		s.planned("add-store", "s5", func() { s.addStore() })
 		f.wantMembers(t, "s1", "s3", "s4", "s5")
 
-		leader, err := f.Leader(s.ctx)
+		leader, err := f.LeaderOf(s.ctx, "s1")
 		must(t, err)
 		s.planned("remove-leader", leader, func() { must(t, f.removeStore(leader)) })
 		must(t, f.process(leader).Term(s.ctx))
@@ -45,7 +45,7 @@ func TestStoresAreAddedReplacedAndRemovedUnderLoad(t *testing.T) {
 
 		// With one of three stores down, removing another would lose the quorum.
 		down, keep := left[0], left[1]
-		if l, err := f.Leader(s.ctx); err == nil && l == down {
+		if l, err := f.LeaderOf(s.ctx, "s1"); err == nil && l == down {
 			down, keep = keep, down
 		}
 		s.inject(history.Fault{Name: "kill-store", Node: down}, func() {

@@ -58,7 +58,7 @@ func TestStoreFaultsFailNoCallsForKeysInMemory(t *testing.T) {
 
 func (s *stage) leader() *cluster.Process {
 	s.t.Helper()
-	id, err := s.f.Leader(s.ctx)
+	id, err := s.f.LeaderOf(s.ctx, "s1")
 	must(s.t, err)
 	return s.f.process(id)
 }
@@ -235,7 +235,7 @@ func (s *stage) wantFatalExit(p *cluster.Process, word string) {
 func (f *fleet) lead(t *testing.T, p *cluster.Process, want bool) {
 	t.Helper()
 	for range 20 {
-		leader, err := f.Leader(t.Context())
+		leader, err := f.LeaderOf(t.Context(), "s1")
 		must(t, err)
 		if (leader == p.ID) == want {
 			return

@@ -2,6 +2,7 @@ package check
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -132,21 +133,13 @@ func (r *Report) Err() error {
 	if r.OK {
 		return nil
 	}
-	return &ViolationError{r}
-}
-
-// ViolationError carries the report of a bad history.
-type ViolationError struct{ Report *Report }
-
-func (e *ViolationError) Error() string {
-	r := e.Report
 	var b strings.Builder
 	fmt.Fprintf(&b, "history of %d operations (seed %d) breaks the guarantees: duplicates %d, order %d, undeclared gaps %d, excess losses %d, outages %d, malformed %d",
 		r.Operations, r.Seed, r.Duplicates, r.OrderViolations, r.UndeclaredGaps, r.Excess, r.Outages, r.MalformedAnswers)
 	for _, v := range r.Violations {
 		b.WriteString("\n  " + v.String())
 	}
-	return b.String()
+	return errors.New(b.String())
 }
 
 func (r *Report) add(keep int, weight int, v Violation) {

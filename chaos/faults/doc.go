@@ -19,8 +19,7 @@ type Cluster interface {
 	Sets() []string
 	Allocs() []string
 	Stores() []string
-	// Leader returns the name of the leading store. LeaderOf does the same for the given Set.
-	Leader(context.Context) (string, error)
+	// LeaderOf returns the name of a Set's leading store.
 	LeaderOf(ctx context.Context, set string) (string, error)
 	// Move migrates a fixed range, which holds half of the test's keys, from one Set to another. It
 	// waits for the migration to end.

@@ -34,7 +34,6 @@ func (p *fakeCluster) Move(_ context.Context, from, to string) error {
 }
 func (p *fakeCluster) Allocs() []string                          { return []string{"a1", "a2"} }
 func (p *fakeCluster) Stores() []string                          { return []string{"s1", "s2", "s3"} }
-func (p *fakeCluster) Leader(context.Context) (string, error)    { return "s2", nil }
 func (p *fakeCluster) Kill(n string) error                       { return p.note("kill", n) }
 func (p *fakeCluster) Stop(_ context.Context, n string) error    { return p.note("stop", n) }
 func (p *fakeCluster) LoseMemory(n string) error                 { return p.note("lose", n) }

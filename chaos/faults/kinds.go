@@ -88,7 +88,7 @@ func theLeader(r *run) (string, error) {
 	if all := r.c.Sets(); len(all) > 1 {
 		return r.c.LeaderOf(r.ctx, all[r.rng.IntN(len(all))])
 	}
-	return r.c.Leader(r.ctx)
+	return r.c.LeaderOf(r.ctx, r.c.Sets()[0])
 }
 
 // migrate moves half of the keys to another Set and leaves them there, so that later faults find

@@ -22,10 +22,6 @@ type Machines interface {
 	Unplug(nodes ...string) (heal func() error, err error)
 	// FillDisk fills a store's disk and waits until one of its writes has failed.
 	FillDisk(ctx context.Context, store string) (free func() error, err error)
-}
-
-// volatileDisks is the addition to Machines that the fault power-loss-set needs.
-type volatileDisks interface {
 	// CutDisks discards the unsynced writes of paused stores. Call restore after killing them.
 	CutDisks(stores ...string) (restore func() error, err error)
 }
@@ -107,17 +103,13 @@ func aServingSet(r *run) (string, error) { return r.c.Sets()[r.half], nil }
 // powerLossOfSet cuts the power of all machines of a Set at once, so that no replica can make up
 // for a write that another acknowledged without syncing it.
 func powerLossOfSet(r *run, set string) error {
-	disks, ok := r.machines.(volatileDisks)
-	if !ok {
-		return errors.New("the cluster's disks cannot lose writes")
-	}
 	stores, allocs := r.machines.NodesOf(set)
 	nodes := slices.Concat(stores, allocs)
 	// Pausing comes first, so that no store finishes a write or reacts to the loss of its disk.
 	if err := each(nodes, r.c.Pause); err != nil {
 		return err
 	}
-	restore, err := disks.CutDisks(stores...)
+	restore, err := r.machines.CutDisks(stores...)
 	if err != nil {
 		return err
 	}

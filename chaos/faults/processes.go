@@ -2,7 +2,6 @@ package faults
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -54,8 +53,6 @@ func (c processes) with(node string, do func(*cluster.Process) error) error {
 	return fmt.Errorf("no node %q", node)
 }
 
-func (c processes) Leader(ctx context.Context) (string, error) { return c.LeaderOf(ctx, c.Sets()[0]) }
-
 func (c processes) LeaderOf(ctx context.Context, set string) (string, error) {
 	p, err := c.p.LeaderOf(ctx, set)
 	if err != nil {
@@ -65,7 +62,7 @@ func (c processes) LeaderOf(ctx context.Context, set string) (string, error) {
 }
 
 func (c processes) Kill(node string) error       { return c.with(node, (*cluster.Process).Kill) }
-func (c processes) LoseMemory(node string) error { return c.with(node, (*cluster.Process).RemoveArena) }
+func (c processes) LoseMemory(node string) error { return c.with(node, (*cluster.Process).RemoveData) }
 func (c processes) Pause(node string) error      { return c.with(node, (*cluster.Process).Pause) }
 func (c processes) Continue(node string) error   { return c.with(node, (*cluster.Process).Resume) }
 
@@ -77,65 +74,31 @@ func (c processes) Start(ctx context.Context, node string) error {
 	return c.with(node, func(p *cluster.Process) error { return p.StartReady(ctx) })
 }
 
-// admin tries the nodes in the given node's Set until one accepts the call.
-func (c processes) admin(ctx context.Context, node string, ask func(*rpc.AdminConn) error) error {
-	set := ""
-	if err := c.with(node, func(p *cluster.Process) error { set = p.Set; return nil }); err != nil {
-		return err
+// ask sends an admin call to the running nodes of a Set.
+func (c processes) ask(ctx context.Context, set string, call rpc.Attempt) error {
+	var running []string
+	for _, p := range slices.Concat(c.p.StoresOf(set), c.p.AllocsOf(set)) {
+		if p.Running() {
+			running = append(running, p.RPCAddr)
+		}
 	}
-	return c.askAny(ctx, slices.Concat(c.p.StoresOf(set), c.p.AllocsOf(set)), ask)
+	return cluster.Ask(ctx, running, call)
 }
 
-// askAny tries the running nodes in turn until one accepts the call.
-func (c processes) askAny(ctx context.Context, nodes []*cluster.Process, ask func(*rpc.AdminConn) error) error {
-	err := errors.New("no node runs")
-	for _, p := range nodes {
-		if !p.Running() {
-			continue
-		}
-		var conn *rpc.AdminConn
-		if conn, err = (rpc.Dialer{}).Admin(p.RPCAddr); err != nil {
-			continue
-		}
-		if err = errors.Join(ask(conn), conn.Close()); err == nil || ctx.Err() != nil {
-			return err
-		}
+func (c processes) Drain(ctx context.Context, node string) error {
+	done := false
+	call := rpc.ForwardStream((*rpc.AdminConn).Drain, &seqpb.DrainRequest{Node: node}, func(m *seqpb.DrainProgress) error {
+		done = m.Done
+		return nil
+	})
+	err := c.with(node, func(p *cluster.Process) error { return c.ask(ctx, p.Set, call) })
+	if err == nil && !done {
+		return fmt.Errorf("the drain of %s has not finished", node)
 	}
 	return err
 }
 
-func (c processes) Drain(ctx context.Context, node string) error {
-	return c.admin(ctx, node, func(conn *rpc.AdminConn) error {
-		progress, err := conn.Drain(ctx, &seqpb.DrainRequest{Node: node})
-		if err != nil {
-			return err
-		}
-		for {
-			switch m, err := progress.Recv(); {
-			case err != nil:
-				return errors.Join(err, progress.Close())
-			case refused(m.Refusal) != nil:
-				return errors.Join(refused(m.Refusal), progress.Close())
-			case m.Done:
-				return progress.Close()
-			}
-		}
-	})
-}
-
 func (c processes) Undrain(ctx context.Context, node string) error {
-	return c.admin(ctx, node, func(conn *rpc.AdminConn) error {
-		m, err := conn.Undrain(ctx, &seqpb.DrainRequest{Node: node})
-		if err != nil {
-			return err
-		}
-		return refused(m.Refusal)
-	})
-}
-
-func refused(r *seqpb.Refusal) error {
-	if r == nil || r.Code == seqpb.RefusalCode_REFUSAL_NONE {
-		return nil
-	}
-	return errors.New(r.Message)
+	call := rpc.ForwardUnary(new(*seqpb.UndrainReply), (*rpc.AdminConn).Undrain, &seqpb.DrainRequest{Node: node})
+	return c.with(node, func(p *cluster.Process) error { return c.ask(ctx, p.Set, call) })
 }

@@ -4,8 +4,9 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -21,39 +22,24 @@ const (
 // succeeded. It retries failed calls until ctx ends.
 func Finish(ctx context.Context, rec *history.Recorder, keys []string, target Target) error {
 	open := unanswered(rec.History())
-	work := make(chan string)
-	errs := make(chan error, finishers)
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var wg sync.WaitGroup
-	for range finishers {
-		log := rec.Client()
-		wg.Go(func() {
-			for key := range work {
-				if err := finish(ctx, rec, log, key, open[key], target); err != nil {
-					errs <- err
-					cancel()
-					return
-				}
-			}
-		})
-	}
-	for _, k := range keys {
-		select {
-		case work <- k:
-			continue
-		case <-ctx.Done():
-		}
-		break
+	work := make(chan string, len(keys))
+	for _, key := range keys {
+		work <- key
 	}
 	close(work)
-	wg.Wait()
-	select {
-	case err := <-errs:
-		return err
-	default:
-		return context.Cause(ctx)
+	group, ctx := errgroup.WithContext(ctx)
+	for range finishers {
+		log := rec.Client()
+		group.Go(func() error {
+			for key := range work {
+				if err := finish(ctx, rec, log, key, open[key], target); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
 	}
+	return group.Wait()
 }
 
 // unanswered returns the allocation requests that never succeeded, by key. It covers only exact

@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -12,6 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
+	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -27,7 +26,7 @@ func addExactSpace(ctx context.Context, stores []string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	q := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: exactSpace.Name, Kind: exactSpace.Kind.String(), Exact: true}}
-	return putSpace(ctx, stores, exactSpace.Name, rpc.ForwardUnary(new(*seqpb.SpaceAddReply), (*rpc.AdminConn).SpaceAdd, q))
+	return cluster.Insist(ctx, stores, rpc.ForwardUnary(new(*seqpb.SpaceAddReply), (*rpc.AdminConn).SpaceAdd, q))
 }
 
 // switchSpaces toggles exact mode on the default spaces until ctx is done. It runs concurrently
@@ -38,34 +37,8 @@ func switchSpaces(ctx context.Context, stores []string, seed uint64, rec *histor
 		s, start := &spaces[rng.IntN(len(spaces))], rec.Stamp()
 		s.Exact = !s.Exact
 		q := &seqpb.SpaceSetRequest{Space: &seqpb.Space{Name: s.Name, Exact: s.Exact}, Setting: status.SettingExact}
-		if putSpace(ctx, stores, s.Name, rpc.ForwardUnary(new(*seqpb.SpaceSetReply), (*rpc.AdminConn).SpaceSet, q)) == nil {
+		if cluster.Insist(ctx, stores, rpc.ForwardUnary(new(*seqpb.SpaceSetReply), (*rpc.AdminConn).SpaceSet, q)) == nil {
 			rec.Add(history.Fault{Name: switchFault, Node: s.Name, Start: start, End: rec.Stamp(), Planned: true})
-		}
-	}
-}
-
-func putSpace(ctx context.Context, stores []string, space string, call rpc.Attempt) error {
-	try := func(addr string) error {
-		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-		defer cancel()
-		conn, err := (rpc.Dialer{}).Admin(addr)
-		if err != nil {
-			return err
-		}
-		defer conn.Close()
-		refusal, err := call(ctx, conn)
-		if err == nil && refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NONE {
-			err = errors.New(refusal.Message)
-		}
-		return err
-	}
-	for i := 0; ; i++ {
-		err := try(stores[i%len(stores)])
-		if err == nil {
-			return nil
-		}
-		if !notify.Pause(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("space %s: %w", space, err)
 		}
 	}
 }

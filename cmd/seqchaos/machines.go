@@ -69,7 +69,7 @@ func (m *machines) NodesOf(set string) (stores, allocs []string) {
 	return stores, allocs
 }
 
-// CutDisks discards the unsynced writes of the stores.
+// CutDisks implements faults.Machines.
 func (m *machines) CutDisks(stores ...string) (restore func() error, err error) {
 	for _, store := range stores {
 		err = errors.Join(err, m.disks[store].Cut())

@@ -181,7 +181,7 @@ func (f *runFlags) play(ctx context.Context, dir string, sandboxed bool, log *za
 	rec, stores := history.NewRecorder(), p.StoreAddrs()
 	if f.exact {
 		if err := addExactSpace(ctx, stores); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("space %s: %w", exactSpace.Name, err)
 		}
 		rec.Exact(exactSpace.Name)
 	}

@@ -9,6 +9,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 )
 
 // This file gives each node of a test cluster its own network namespace and, optionally,
@@ -112,8 +114,8 @@ func ip(args ...string) []string { return append([]string{"ip"}, args...) }
 
 func runTool(commands ...[]string) error {
 	for _, argv := range commands {
-		if out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
-			return fmt.Errorf("%v: %w: %s", argv, err, bytes.TrimSpace(out))
+		if err := child.Run(exec.Command(argv[0], argv[1:]...)); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -18,8 +18,8 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/faults"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/sim"
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/powercut"
-	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // The sandboxed run and the simulation each need their own process. seqchaos starts a copy of
@@ -79,7 +79,7 @@ func (f *runFlags) inject(ctx context.Context, dir string, log *zap.Logger) (h *
 	}
 	if slices.Contains(f.faults, clockFault) {
 		log.Info("simulating clock faults")
-		simulated, err := f.spawn(ctx, stageSimulator, dir, cluster.ChildAttr())
+		simulated, err := f.spawn(ctx, stageSimulator, dir, child.Attr(0))
 		switch {
 		case ctx.Err() != nil:
 			h.Skipped = append(h.Skipped, clockFault+": the run was interrupted")

@@ -60,6 +60,7 @@ func TestAllocCommandPrintsSkippedRange(t *testing.T) {
 
 func TestSuccessfulKeysArePrintedWhenOthersFail(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	c := clienttest.Listen(t, 1)
 	c.Fail(client.UID(2), client.KindExhausted)
 	for _, command := range []string{"alloc", "current"} {

@@ -3,11 +3,14 @@ package main
 import (
 	"testing"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 func TestClusterOfAnOlderReleaseGetsNoSpaceChange(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
 	old := healthy()
 	old.Sets[0].ClusterVersion = state.MinVersion - 1
 	s := scripted(t, replies{"Status": {old}})
@@ -22,6 +25,8 @@ func TestClusterOfAnOlderReleaseGetsNoSpaceChange(t *testing.T) {
 }
 
 func TestSpaceIsNotAddedWhileAnotherSetRunsAnOlderRelease(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
 	old := healthy()
 	old.Sets[0].Name, old.Sets[0].ClusterVersion = "old", state.MinVersion-1
 	other := scripted(t, replies{"Status": {old}})

@@ -21,6 +21,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	testenv.MostlyWaits()
 	os.Unsetenv(app.ServerVariable)
 	exit := goleak.Cleanup(func(code int) {
 		testenv.RemoveBinaries()

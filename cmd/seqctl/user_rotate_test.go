@@ -18,6 +18,7 @@ import (
 
 func TestFinishingTokenRotationReportsWhetherOldTokenWasRevoked(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	done := &seqpb.UserChangeReply{}
 	s := scripted(t, replies{
 		"UserRemove": {done, done, &seqpb.UserChangeReply{Refusal: status.Invalid("the server's reason")}},

@@ -14,6 +14,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/internal/lease"
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -40,13 +41,7 @@ func TestRedisClientSurvivesNodeLossBehindHAProxy(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
 	must(t, os.WriteFile(file, []byte(strings.NewReplacer(addresses...).Replace(string(text[1]))), 0o600))
-	balancer := exec.Command(program, "-db", "-f", file)
-	balancer.Stderr = os.Stderr
-	must(t, balancer.Start())
-	t.Cleanup(func() {
-		_ = balancer.Process.Kill()
-		_ = balancer.Wait()
-	})
+	child.StartFor(t, exec.Command(program, "-db", "-f", file))
 	r := goredis.NewClient(&goredis.Options{Addr: addr})
 	defer r.Close()
 	var last int64

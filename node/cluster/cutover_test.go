@@ -169,7 +169,7 @@ func TestMigrationFromRedisAndRollbackSucceedUnderLoad(t *testing.T) {
 		seqctl("here --yes")
 		must(t, p.Allocs[1].Restart(ctx))
 		awaitProgress(t, apps)
-		old.Stop()
+		must(t, old.Stop(t.Context(), os.Interrupt))
 		time.Sleep(time.Second)
 		old.Again()
 		awaitProgress(t, apps)

@@ -2,6 +2,5 @@
 // and integration tests, or as separate processes (StartProcesses), for tests that kill nodes. Both
 // use real files and real TCP on loopback. Simulated clusters are in package chaos.
 //
-// A failed start leaves no goroutine or process behind. On Linux, child processes die with their
-// parent.
+// A failed start leaves no goroutine or process behind. Package child runs the processes.
 package cluster

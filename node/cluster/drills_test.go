@@ -216,7 +216,7 @@ func TestStoresWithDataFromBeforeARecoveryExit(t *testing.T) {
 	}
 	for _, old := range d.p.Stores[1:] {
 		testenv.Eventually(t, time.Minute, "the old store to exit", func() bool { return !old.Running() })
-		if said := old.lastLine(); !strings.Contains(said, "recovered without it") {
+		if said := old.LastLine(); !strings.Contains(said, "recovered without it") {
 			t.Errorf("%s ends with %q", old.ID, said)
 		}
 	}

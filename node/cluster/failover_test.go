@@ -93,7 +93,7 @@ func loseAllocSvr(t *testing.T) (twice, numbers int) {
 		each((*Process).Pause, p.Stores[:2]...)
 		time.Sleep(replicationStall)
 		each((*Process).Kill, p.Allocs[0])
-		each((*Process).RemoveArena, p.Allocs[0])
+		each((*Process).RemoveData, p.Allocs[0])
 		each((*Process).Resume, p.Stores[:2]...)
 	})
 }

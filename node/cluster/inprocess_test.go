@@ -17,7 +17,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
+// Tests that start programs are not parallel here, because others restart nodes; see restart.go.
 func TestMain(m *testing.M) {
+	testenv.MostlyWaits()
 	exit := goleak.Cleanup(func(code int) {
 		testenv.RemoveBinaries()
 		os.Exit(code)
@@ -111,7 +113,6 @@ func TestCountersContinueAfterRestartOnOtherPorts(t *testing.T) {
 	}
 	stop(t, c)
 	for name, addr := range c.info.data.Addrs {
-		awaitFree(addr)
 		ln, err := net.Listen("tcp", addr)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)

@@ -24,7 +24,6 @@ var manualPages = []string{
 // Every command must succeed and print the output shown below it, if any.
 func TestCommandsInDocumentationRunSuccessfully(t *testing.T) {
 	testenv.Slow(t)
-	t.Parallel()
 	bin, work := testenv.Binaries(t, "storesvr", "allocsvr", "seqctl"), t.TempDir()
 	o := Options{Allocs: 2}
 	o.Sets, o.Stores, o.HTTP, o.Redis = 2, 1, "127.0.0.1:0", "127.0.0.1:0"
@@ -63,7 +62,6 @@ func TestCommandsInDocumentationRunSuccessfully(t *testing.T) {
 // Commands in sh blocks need other machines or files, so they are only parsed.
 func TestCommandsInDocumentationHaveValidFlags(t *testing.T) {
 	testenv.Slow(t)
-	t.Parallel()
 	seqctl := testenv.Binary(t, "seqctl")
 	pages, err := filepath.Glob("../../docs/*/*.md")
 	if len(pages) == 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"os"
 	"os/exec"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -27,9 +29,6 @@ type ProcessOptions struct {
 	// Dir is the directory for data, configuration files and logs. It is required, and is created
 	// if needed.
 	Dir string
-	// Name is the cluster's name. The default is derived from Dir, so that nodes of two test
-	// clusters reject each other.
-	Name string
 	// Sets is the number of Sets; Stores and Allocs are the numbers of nodes per Set. The defaults
 	// are 1, 3 and 2. The first Set initially owns all keys.
 	Sets, Stores, Allocs int
@@ -38,7 +37,6 @@ type ProcessOptions struct {
 
 	LeaseTTL, RaftTimeout time.Duration
 	Sections              uint32
-	LogLevel              string
 	// Settings adds or replaces keys of a node's configuration file.
 	Settings func(node string) map[string]string
 	// Wrap changes a node's command line, for example to run the node in a network namespace.
@@ -47,8 +45,6 @@ type ProcessOptions struct {
 	// used.
 	Host func(*Process) (string, error)
 }
-
-const readyTimeout = 30 * time.Second
 
 // Processes is a running cluster in which each node is a separate process.
 type Processes struct {
@@ -117,22 +113,10 @@ func (o *ProcessOptions) complete() error {
 			return fmt.Errorf("program missing: %w: build it first, see BuildPrograms", err)
 		}
 	}
-	set(&o.Name, "test-"+strings.Map(nameRune, filepath.Base(o.Dir)))
-	if len(o.Name) > 64 {
-		o.Name = o.Name[:64]
-	}
 	set(&o.Sets, 1)
 	set(&o.Stores, 3)
 	set(&o.Allocs, 2)
-	set(&o.LogLevel, "info")
 	return nil
-}
-
-func nameRune(r rune) rune {
-	if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '-' {
-		return r
-	}
-	return '-'
 }
 
 // arenaDir creates a directory for arenas in shared memory or, failing that, in dir.
@@ -144,9 +128,7 @@ func arenaDir(dir string) (string, error) {
 	return d, os.MkdirAll(d, 0o755)
 }
 
-func (p *Processes) all() []*Process {
-	return append(append([]*Process{}, p.Stores...), p.Allocs...)
-}
+func (p *Processes) all() []*Process { return slices.Concat(p.Stores, p.Allocs) }
 
 // addSet configures the initial stores and AllocSvrs of a Set, without starting them.
 func (p *Processes) addSet(set string) error {
@@ -243,11 +225,13 @@ func putIf[T comparable](s map[string]string, key string, v T) {
 
 func (p *Processes) newProcess(program, id string) *Process {
 	dir := filepath.Join(p.opts.Dir, id)
+	// The name depends on the directory, so that the nodes of two test clusters reject each other.
+	name := fmt.Sprintf("test-%08x", crc32.ChecksumIEEE([]byte(p.opts.Dir)))
 	return &Process{
 		ID: id, Program: program, opts: &p.opts,
 		DataDir: filepath.Join(dir, "data"), LogPath: filepath.Join(dir, "log"),
 		configPath: filepath.Join(dir, "config.yaml"),
-		settings:   map[string]string{"cluster": p.opts.Name, "node": id, "log_level": p.opts.LogLevel, "insecure": "true"},
+		settings:   map[string]string{"cluster": name, "node": id, "log_level": "info", "insecure": "true"},
 	}
 }
 
@@ -272,7 +256,7 @@ func (p *Processes) AddStore() (*Process, error) {
 
 // WaitReady waits until every running process is ready and every section has an owner.
 func (p *Processes) WaitReady(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, child.ReadyTimeout)
 	defer cancel()
 	for _, m := range p.all() {
 		if m.Running() {
@@ -400,15 +384,9 @@ func (p *Processes) Stop() {
 }
 
 // Logs writes the last bytesEach bytes of each node's log to w, to diagnose a failed test.
-func (p *Processes) Logs(w io.Writer, bytesEach int64) {
+func (p *Processes) Logs(w io.Writer, bytesEach int) {
 	for _, m := range p.all() {
-		fmt.Fprintf(w, "--- %s (%s)\n", m.ID, m.LogPath)
-		log, err := os.ReadFile(m.LogPath)
-		if err != nil {
-			fmt.Fprintln(w, err)
-			continue
-		}
-		_, _ = w.Write(log[max(0, int64(len(log))-bytesEach):])
+		fmt.Fprintf(w, "--- %s (%s)\n%s\n", m.ID, m.LogPath, m.Tail(bytesEach))
 	}
 }
 
@@ -421,9 +399,5 @@ func BuildPrograms(ctx context.Context, dir string, programs ...string) error {
 	for _, p := range programs {
 		args = append(args, "github.com/seqsvr/seqsvr/cmd/"+p)
 	}
-	out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("go build: %w\n%s", err, out)
-	}
-	return nil
+	return child.Run(exec.CommandContext(ctx, "go", args...))
 }

@@ -4,13 +4,13 @@ import (
 	"context"
 	"path/filepath"
 	"slices"
-	"time"
 
-	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
+
+// This file restarts nodes at their addresses. No other goroutine may start a program meanwhile, because a child
+// holds copies of the closed listeners until it executes its program.
 
 // RestartStores stops a Set's stores, calls whileDown with each data directory, and
 // starts them again. The AllocSvrs keep running.
@@ -41,7 +41,6 @@ func (c *Cluster) restartStore(m *member[*node.Store]) error {
 	if m.set != setName(0) {
 		directory = c.StoreAddrs()
 	}
-	awaitFree(m.rpcAddr)
 	ln, err := c.info.listen(m.id + "/rpc")
 	if err != nil {
 		return err
@@ -54,18 +53,4 @@ func (c *Cluster) RestartAlloc(n int) error {
 	m := c.allocs[n]
 	m.kill()
 	return c.startAlloc(m, m.redisAddr, m.httpAddr)
-}
-
-// awaitFree waits for up to two seconds until a stopped node's addresses are free. A child that this process
-// has just forked keeps the closed listeners open until it executes its program.
-func awaitFree(addrs ...string) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	for _, addr := range addrs {
-		for addr != "" && !nodeaddr.IsFreePort(addr) {
-			if !notify.Pause(ctx, readyPoll) {
-				return
-			}
-		}
-	}
 }

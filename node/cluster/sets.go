@@ -13,37 +13,42 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// createPause is the wait between attempts to register a Set, whose stores may not have a leader
-// yet.
-const createPause = 50 * time.Millisecond
-
-func createSets(ctx context.Context, sets int, storesOf func(set string) []string) error {
-	for n := 1; n < sets; n++ {
-		if err := createSet(ctx, storesOf(setName(0)), setName(n), storesOf(setName(n))); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// createSet registers a Set with the directory's leader, and retries until the Set is listed.
-func createSet(ctx context.Context, directory []string, name string, addrs []string) error {
+// Ask sends an admin call to each of the nodes in turn, and follows their redirects, until one executes it or
+// refuses it for good. The call may be repeated after a lost reply.
+func Ask(ctx context.Context, nodes []string, call rpc.Attempt) error {
 	conns := leaderconn.New(rpc.Dialer{}.Admin)
 	defer conns.Close()
+	return conns.Once(ctx, nodes, true, call)
+}
+
+// Insist repeats [Ask] until the call succeeds or ctx ends. It is for a Set that may not have a leader yet.
+func Insist(ctx context.Context, nodes []string, call rpc.Attempt) error {
 	for {
-		err := conns.Once(ctx, directory, true, leaderconn.Within(statusTimeout, func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
+		err := Ask(ctx, nodes, leaderconn.Within(statusTimeout, call))
+		if err == nil {
+			return nil
+		}
+		if !notify.Pause(ctx, 50*time.Millisecond) {
+			return errors.Join(err, ctx.Err())
+		}
+	}
+}
+
+// createSets registers each further Set with the directory's leader, unless it is listed there.
+func createSets(ctx context.Context, sets int, storesOf func(set string) []string) error {
+	for n := 1; n < sets; n++ {
+		name := setName(n)
+		err := Insist(ctx, storesOf(setName(0)), func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 			list, err := c.SetList(ctx, &seqpb.SetListRequest{})
 			if err != nil || slices.ContainsFunc(list.Sets, func(s *seqpb.SetSummary) bool { return s.Name == name }) {
 				return list.GetRefusal(), err
 			}
-			rep, err := c.SetCreate(ctx, &seqpb.SetCreateRequest{Name: name, Stores: addrs})
+			rep, err := c.SetCreate(ctx, &seqpb.SetCreateRequest{Name: name, Stores: storesOf(name)})
 			return rep.GetRefusal(), err
-		}))
-		if err == nil {
-			return nil
-		}
-		if !notify.Pause(ctx, createPause) {
-			return fmt.Errorf("cannot register set %s in the directory: %w", name, errors.Join(err, ctx.Err()))
+		})
+		if err != nil {
+			return fmt.Errorf("cannot register set %s in the directory: %w", name, err)
 		}
 	}
+	return nil
 }

@@ -78,10 +78,7 @@ func TestUnauthenticatedClientsUseBoundedMemory(t *testing.T) {
 // memory returns the process's resident set size in bytes.
 func (m *Process) memory(t *testing.T) int {
 	t.Helper()
-	m.mu.Lock()
-	pid := m.execution.cmd.Process.Pid
-	m.mu.Unlock()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.PID()))
 	must(t, err)
 	_, rest, _ := strings.Cut(string(text), "VmRSS:")
 	kb, err := strconv.Atoi(strings.Fields(rest)[0])

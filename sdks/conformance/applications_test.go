@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/node/cluster"
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 )
 
 // application is a program that makes a call, a retry and a watch inside a tracer, a test runner or a runtime.
@@ -118,7 +118,7 @@ func (app application) run(t *testing.T, tools string, env []string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", "exec "+app.command)
-	cmd.Dir, cmd.SysProcAttr, cmd.WaitDelay = project, cluster.ChildAttr(), time.Second
+	cmd.Dir, cmd.SysProcAttr, cmd.WaitDelay = project, child.Attr(0), time.Second
 	cmd.Env = slices.Concat(env, []string{
 		fmt.Sprintf("PATH=%s/venv/bin:%s", tools, os.Getenv("PATH")),
 		"HOME=" + home, "TMPDIR=" + home, "PYTHONPATH=" + sdks + "/python/src", "PYTHONDONTWRITEBYTECODE=1",

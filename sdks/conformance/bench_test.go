@@ -19,8 +19,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 var benchRounds = flag.Int("rounds", 0, "how many times TestThroughput measures each client; 0 skips it")
@@ -139,9 +139,7 @@ func startRedis(t *testing.T, c *testCluster) *redis.Client {
 		if i > 0 {
 			cmd.Args = append(cmd.Args, "--replicaof", c.nodes[0].host, port)
 		}
-		cmd.SysProcAttr = cluster.ChildAttr()
-		must(t, cmd.Start())
-		t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
+		child.StartFor(t, cmd)
 	}
 	primary := redis.NewClient(&redis.Options{Addr: c.nodes[0].host + ":" + port, TLSConfig: c.tls(), PoolSize: benchCallers})
 	t.Cleanup(func() { primary.Close() })

@@ -3,7 +3,6 @@
 package conformance
 
 import (
-	"bufio"
 	"database/sql"
 	"encoding/json"
 	"errors"
@@ -21,9 +20,9 @@ import (
 	"github.com/lib/pq"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // TestChat has each language's chat example, and the Go package, write and read one room. They all
@@ -164,7 +163,7 @@ type chat struct {
 // chatter is a chat program. It reaches the database through a relay of its own.
 type chatter struct {
 	language string
-	cmd      *exec.Cmd
+	process  *child.Process
 	stdin    io.WriteCloser
 	relay    *relay
 	// sent has the texts that a writer was given. It prints a number for each.
@@ -199,37 +198,23 @@ func (r *chat) startIn(language, command string, rooms []string) *chatter {
 	args := chatProgram(language)
 	p := &chatter{language: language, relay: startRelayTo(r.t, "127.0.0.1", r.port)}
 	_, port, _ := net.SplitHostPort(p.relay.addr)
-	p.cmd = exec.Command(args[0], slices.Concat(args[1:], []string{command, r.space}, rooms)...)
-	p.cmd.Env = slices.Concat(os.Environ(), r.cluster.appEnv(), []string{
+	cmd := exec.Command(args[0], slices.Concat(args[1:], []string{command, r.space}, rooms)...)
+	cmd.Env = slices.Concat(os.Environ(), r.cluster.appEnv(), []string{
 		"SEQ_SERVER=" + strings.Join(r.cluster.addrs(), ","), "PYTHONPATH=../python/src",
 		"PGHOST=127.0.0.1", "PGPORT=" + port, "PGUSER=test", "PGDATABASE=postgres", "JDBC_URL=jdbc:postgresql://" + p.relay.addr + "/postgres?user=test",
 	})
 	if r.space != exact {
-		p.cmd.Env = append(p.cmd.Env, "MSGLOG_SCHEMA=public")
+		cmd.Env = append(cmd.Env, "MSGLOG_SCHEMA=public")
 	}
-	var stderr strings.Builder
-	p.cmd.Stderr, p.cmd.SysProcAttr = &stderr, cluster.ChildAttr()
-	stdout, err := p.cmd.StdoutPipe()
-	must(r.t, err)
-	p.stdin, err = p.cmd.StdinPipe()
-	must(r.t, err)
-	must(r.t, p.cmd.Start())
-	var reader sync.WaitGroup
-	reader.Go(func() {
-		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			p.mu.Lock()
-			p.lines = append(p.lines, lines.Text())
-			p.mu.Unlock()
-		}
+	cmd.Stdout = child.Lines(func(line string) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.lines = append(p.lines, line)
 	})
-	r.t.Cleanup(func() {
-		p.cmd.Process.Kill()
-		reader.Wait()
-		p.cmd.Wait()
-		if r.t.Failed() {
-			r.t.Logf("%s %s wrote: %.2000s", language, command, stderr.String())
-		}
-	})
+	var err error
+	p.stdin, err = cmd.StdinPipe()
+	must(r.t, err)
+	p.process = child.StartFor(r.t, cmd)
 	return p
 }
 
@@ -310,7 +295,7 @@ func (r *chat) killWriter(i int) {
 
 func (r *chat) killWithNumber(w *chatter) {
 	unlock := r.stall(w)
-	must(r.t, w.cmd.Process.Kill())
+	must(r.t, w.process.Kill())
 	w.relay.silenced.Store(w.relay.accepted.Load())
 	unlock()
 	r.killed = append(r.killed, w)

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -51,8 +52,8 @@ type testCluster struct {
 type testNode struct {
 	name, host, arenas string
 	// group, unless it is 0, is a group ID by which a firewall can tell the node's packets.
-	group uint32
-	cmd   *exec.Cmd
+	group   uint32
+	process *child.Process
 }
 
 func (n *testNode) url() string { return "https://" + n.host + ":" + httpPort }
@@ -125,7 +126,6 @@ func startClusterIn(t *testing.T, dir, bin string, size int, firstGroup uint32, 
 	output(t, nil, bin+"/seqsvr", "init", "--nodes", strings.Join(list, ","), "--hosts", sharedName, "--data", "data", "--out", c.dir,
 		"--spaces", "uid:uid,conv:name") // The suite uses conv as its ordinary space.
 	c.web = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{TLSClientConfig: c.tls(), DisableKeepAlives: true}}
-	t.Cleanup(c.stop)
 	for _, n := range c.nodes {
 		create(t, bin, "--config", filepath.Join(c.dir, n.name, "seqsvr.yaml"))
 		c.start(n)
@@ -151,34 +151,19 @@ func create(t *testing.T, bin string, flags ...string) {
 }
 
 func (c *testCluster) start(n *testNode) {
-	log, err := os.OpenFile(filepath.Join(c.dir, n.name+".log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	must(c.t, err)
-	defer log.Close()
-	n.cmd = exec.Command(c.bin+"/seqsvr", "run", "--config", filepath.Join(c.dir, n.name, "seqsvr.yaml"), "--arena-dir", n.arenas)
-	n.cmd.Args = append(n.cmd.Args, c.flags...)
-	n.cmd.Env, n.cmd.Stderr, n.cmd.SysProcAttr = []string{}, log, cluster.ChildAttr()
+	cmd := exec.Command(c.bin+"/seqsvr", "run", "--config", filepath.Join(c.dir, n.name, "seqsvr.yaml"), "--arena-dir", n.arenas)
+	cmd.Args = append(cmd.Args, c.flags...)
+	cmd.Env, cmd.SysProcAttr = []string{}, child.Attr(0)
 	if n.group != 0 {
-		n.cmd.SysProcAttr.Credential = &syscall.Credential{Gid: n.group}
+		cmd.SysProcAttr.Credential = &syscall.Credential{Gid: n.group}
 	}
-	must(c.t, n.cmd.Start())
+	if n.process == nil {
+		n.process = child.For(c.t, n.name)
+	}
+	must(c.t, n.process.Start(cmd))
 }
 
-func (c *testCluster) kill(n *testNode) {
-	n.cmd.Process.Kill()
-	n.cmd.Wait()
-}
-
-func (c *testCluster) stop() {
-	for _, n := range c.nodes {
-		if n.cmd == nil || n.cmd.Process == nil {
-			continue
-		}
-		c.kill(n)
-		if log, _ := os.ReadFile(filepath.Join(c.dir, n.name+".log")); c.t.Failed() {
-			c.t.Logf("the log of %s ends with:\n%s", n.name, log[max(0, len(log)-2000):])
-		}
-	}
-}
+func (c *testCluster) kill(n *testNode) { n.process.Kill() }
 
 // awaitStatus waits until every node answers a GET with the status, and returns the last headers.
 func (c *testCluster) awaitStatus(path, token string, status int) (header http.Header) {

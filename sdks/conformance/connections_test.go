@@ -61,7 +61,7 @@ func TestNodeFailuresBehindOneName(t *testing.T) {
 	}
 	options := c.options().with(fields{"urls": []string{"https://" + sharedName + ":" + httpPort}})
 	signal := func(s syscall.Signal) func(*testNode) {
-		return func(n *testNode) { must(t, n.cmd.Process.Signal(s)) }
+		return func(n *testNode) { must(t, n.process.Signal(s)) }
 	}
 	for _, f := range []fault{
 		{"Frozen", signal(syscall.SIGSTOP), signal(syscall.SIGCONT)},

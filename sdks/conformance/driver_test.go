@@ -3,7 +3,7 @@
 package conformance
 
 import (
-	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -20,8 +20,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 type fields map[string]any
@@ -61,8 +61,7 @@ func (m message) String() string {
 // driver is a process that makes calls with one SDK.
 type driver struct {
 	name    string
-	process *os.Process
-	stderr  testenv.LogBuffer
+	process *child.Process
 	// exited is closed when the process has ended, and all its replies have been read.
 	exited chan struct{}
 
@@ -111,52 +110,37 @@ func startDriverUnder(t *testing.T, wrapper []string, language string, variant .
 	}
 	command := slices.Concat(wrapper, []string{filepath.Join("..", language, "driver")}, variant)
 	cmd := exec.Command(command[0], command[1:]...)
-	stderr := &d.stderr
-	cmd.Stderr, cmd.SysProcAttr = stderr, cluster.ChildAttr()
-	stdout, err := cmd.StdoutPipe()
-	must(t, err)
+	cmd.Stdout = child.Lines(func(line string) { d.receive(t, []byte(line)) })
+	var err error
 	d.stdin, err = cmd.StdinPipe()
 	must(t, err)
-	must(t, cmd.Start())
-	d.process = cmd.Process
+	d.process = child.StartFor(t, cmd)
 	go func() {
-		d.read(t, stdout)
-		cmd.Wait()
+		d.process.Wait(context.Background())
 		close(d.exited)
 	}()
 	t.Cleanup(func() {
-		cmd.Process.Kill()
-		<-d.exited
-		if tokenPattern.MatchString(stderr.String()) {
+		d.process.Kill()
+		if tokenPattern.MatchString(d.process.Log()) {
 			t.Errorf("%s logged a token", d.name)
-		}
-		if t.Failed() {
-			t.Logf("%s wrote: %.4000s", d.name, stderr.String())
 		}
 	})
 	return d
 }
 
-func (d *driver) read(t *testing.T, stdout io.Reader) {
-	lines := bufio.NewReader(stdout)
-	for {
-		line, err := lines.ReadBytes('\n')
-		if err != nil {
-			return
-		}
-		m := message{arrived: time.Now()}
-		if err := json.Unmarshal(line, &m); err != nil || tokenPattern.Match(line) {
-			t.Errorf("%s sent a token or a malformed line: %.300s", d.name, line)
-		}
-		d.mu.Lock()
-		if m.Watch != "" {
-			d.updates[m.Watch] = append(d.updates[m.Watch], m)
-		} else if reply := d.replies[m.ID]; reply != nil {
-			reply <- m
-			delete(d.replies, m.ID)
-		}
-		d.mu.Unlock()
+func (d *driver) receive(t *testing.T, line []byte) {
+	m := message{arrived: time.Now()}
+	if err := json.Unmarshal(line, &m); err != nil || tokenPattern.Match(line) {
+		t.Errorf("%s sent a token or a malformed line: %.300s", d.name, line)
 	}
+	d.mu.Lock()
+	if m.Watch != "" {
+		d.updates[m.Watch] = append(d.updates[m.Watch], m)
+	} else if reply := d.replies[m.ID]; reply != nil {
+		reply <- m
+		delete(d.replies, m.ID)
+	}
+	d.mu.Unlock()
 }
 
 // exit ends the driver's input, and returns how long the process then takes to end.

@@ -61,7 +61,7 @@ func TestNodeFailures(t *testing.T) {
 	needOwnNetwork(t)
 	c, drivers := startFailoverCluster(t, bin), startDrivers(t)
 	signal := func(s syscall.Signal) func(*testNode) {
-		return func(n *testNode) { must(t, n.cmd.Process.Signal(s)) }
+		return func(n *testNode) { must(t, n.process.Signal(s)) }
 	}
 	forEach(t, "WarmUp", drivers, func(t *testing.T, d *driver) {
 		s := d.open(t, c.options())

@@ -267,7 +267,7 @@ func (g *largeGateway) killDuring(w *chatter) {
 	for deadline := time.Now().Add(patience); current() == before && time.Now().Before(deadline); {
 		time.Sleep(time.Millisecond)
 	}
-	must(g.t, w.cmd.Process.Kill())
+	must(g.t, w.process.Kill())
 }
 
 // awaitIdle waits until every device is online, and its cursor has reached its counter.

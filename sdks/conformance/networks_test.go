@@ -179,7 +179,7 @@ func (s session) callFor(fetches *atomic.Int32, duration time.Duration) (slowest
 // wantLogLines fails the test if the driver has written more lines since its log had the given length.
 func (d *driver) wantLogLines(t *testing.T, since, most int) {
 	t.Helper()
-	if text := d.stderr.String()[since:]; strings.Count(text, "\n") > most {
+	if text := d.process.Log()[since:]; strings.Count(text, "\n") > most {
 		t.Errorf("the client may log %d lines, but has logged:\n%s", most, text)
 	}
 }
@@ -207,7 +207,7 @@ func testTunnel(t *testing.T) {
 	drivers := startDriversUnder(t, append(hosts, "env", "-u", "SEQ_DISCOVERY"))
 	for _, seedHost := range []string{"127.0.0.1", "localhost", "tunnel.test"} {
 		forEach(t, seedHost, drivers, func(t *testing.T, d *driver) {
-			logged := len(d.stderr.String())
+			logged := len(d.process.Log())
 			s, node, fetches := open(t, d, seedHost)
 			s.callFor(fetches, 600*time.Millisecond)
 			if n := node.connections.Load(); n > 0 {

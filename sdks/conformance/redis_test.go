@@ -3,7 +3,6 @@
 package conformance
 
 import (
-	"bufio"
 	"fmt"
 	"maps"
 	"net"
@@ -20,8 +19,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 const (
@@ -62,30 +61,14 @@ func startJavaClients(t *testing.T, c *testCluster, addrs []string) *javaClients
 	dir := t.TempDir()
 	trust := filepath.Join(dir, "trust.p12")
 	output(t, nil, "keytool", "-J-XX:-UsePerfData", "-importcert", "-noprompt", "-file", c.ca(), "-keystore", trust, "-storepass", "changeit")
-	cmd := exec.CommandContext(t.Context(), "java", append([]string{
+	cmd := exec.Command("java", append([]string{
 		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
 		"-Djavax.net.ssl.trustStore=" + trust, "-Djavax.net.ssl.trustStorePassword=changeit",
 		"-jar", "../java/redis-clients/target/redis-clients.jar",
 	}, addrs...)...)
-	var stderr strings.Builder
-	cmd.Env, cmd.Stderr, cmd.SysProcAttr = append(os.Environ(), "SEQ_TOKEN="+c.token), &stderr, cluster.ChildAttr()
-	stdout, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
 	j := &javaClients{t: t, issued: map[string]string{}, seeds: map[string]string{}, counts: map[string]int{}}
-	var reading sync.WaitGroup
-	reading.Go(func() {
-		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			j.record(lines.Text())
-		}
-	})
-	t.Cleanup(func() {
-		reading.Wait()
-		cmd.Wait()
-		if t.Failed() {
-			t.Logf("the JVM's errors end with:\n%s", stderr.String()[max(0, stderr.Len()-4000):])
-		}
-	})
+	cmd.Env, cmd.Stdout = append(os.Environ(), "SEQ_TOKEN="+c.token), child.Lines(j.record)
+	child.StartFor(t, cmd)
 	return j
 }
 
@@ -234,7 +217,7 @@ func TestNodeFailuresWithJavaRedisClients(t *testing.T) {
 	}
 
 	signal := func(s syscall.Signal) func(*testNode) {
-		return func(n *testNode) { must(t, n.cmd.Process.Signal(s)) }
+		return func(n *testNode) { must(t, n.process.Signal(s)) }
 	}
 	frozen := fault{"frozen", signal(syscall.SIGSTOP), signal(syscall.SIGCONT)}
 	cutOff := fault{"cut off", c.cutOff, func(*testNode) { output(t, nil, "iptables", "-F", "OUTPUT") }}

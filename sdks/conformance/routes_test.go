@@ -57,7 +57,7 @@ var framesAllocations = regexp.MustCompile(`(?m)^seqsvr_requests_total\{.*operat
 // forwarded counts the allocations that running nodes have received from other nodes.
 func (c *testCluster) forwarded() (total int) {
 	for _, n := range c.nodes {
-		if n.cmd.ProcessState != nil {
+		if !n.process.Running() {
 			continue
 		}
 		r, err := http.NewRequest(http.MethodGet, n.url()+"/metrics", nil)

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -26,20 +27,12 @@ func startPlainCluster(t *testing.T, bin string) string {
 	host := fmt.Sprintf("127.%d.%d.1", 1+os.Getpid()%250, clusters.Add(1))
 	arenas, err := os.MkdirTemp("/dev/shm", "seqsvr-conformance")
 	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(arenas) })
 	cmd := exec.Command(bin+"/seqsvr", "run", "--data", cluster.MemoryDir(t), "--arena-dir", arenas, "--advertise-host", host,
 		"--listen-host", host, "--listen", rpcPort, "--http", httpPort, "--redis", "", "--spaces", exact+":name:exact", "--insecure")
 	create(t, bin, cmd.Args[2:]...)
-	var log testenv.LogBuffer
-	cmd.Env, cmd.Stderr, cmd.SysProcAttr = []string{}, &log, cluster.ChildAttr()
-	must(t, cmd.Start())
-	t.Cleanup(func() {
-		cmd.Process.Kill()
-		cmd.Wait()
-		os.RemoveAll(arenas)
-		if t.Failed() {
-			t.Logf("%s wrote: %.2000s", host, log.String())
-		}
-	})
+	cmd.Env = []string{}
+	child.StartFor(t, cmd)
 	return net.JoinHostPort(host, httpPort)
 }
 

@@ -91,7 +91,7 @@ func TestWatchAtALimitKeepsItsEstablishedKeys(t *testing.T) {
 		added.events <- `{"key":"399","error":{"status":429,"kind":"busy","detail":"the node is full",` +
 			`"remedy":"","may_have_allocated":false}}`
 		testenv.Eventually(t, patience, "a warning", func() bool {
-			return strings.Contains(d.stderr.String(), "the node is full")
+			return strings.Contains(d.process.Log(), "the node is full")
 		})
 		s.ok("watch_remove", fields{"keys": keys[:1]}, nil)
 		time.Sleep(100 * time.Millisecond) // A merge would begin now.

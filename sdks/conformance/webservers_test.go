@@ -14,12 +14,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // TestPythonWebServers runs a Django application under servers that fork, or patch the standard library.
@@ -78,16 +77,7 @@ func startWebServer(t *testing.T, c *testCluster, command string, earlyCall bool
 	if earlyCall {
 		cmd.Env = append(cmd.Env, "EARLY_CALL=1")
 	}
-	var log strings.Builder
-	cmd.Stderr, cmd.SysProcAttr = &log, cluster.ChildAttr()
-	must(t, cmd.Start())
-	t.Cleanup(func() {
-		syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
-		cmd.Wait()
-		if t.Failed() {
-			t.Logf("the server wrote: %.6000s", log.String())
-		}
-	})
+	child.StartFor(t, cmd)
 	testenv.EventuallySucceeds(t, patience, func() error {
 		conn, err := net.DialTimeout("tcp", addr, time.Second)
 		if err != nil {

@@ -30,6 +30,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -200,7 +201,7 @@ func startApp(t *testing.T, cfg appConfig, kills *atomic.Int64) string {
 		for t.Context().Err() == nil {
 			app := exec.CommandContext(t.Context(), os.Args[0])
 			app.Env, app.ExtraFiles, app.Stderr = append(os.Environ(), appVariable+"="+string(config)), []*os.File{socket}, os.Stderr
-			app.SysProcAttr = cluster.ChildAttr()
+			app.SysProcAttr = child.Attr(0)
 			if _ = app.Run(); app.ProcessState != nil && !app.ProcessState.Exited() {
 				kills.Add(1)
 			}

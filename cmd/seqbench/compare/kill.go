@@ -98,7 +98,7 @@ func killAndRecover(ctx context.Context, box *sandbox, victim *process, restart 
 	victim.kill()
 	killed := h.now()
 	if restart {
-		if err := box.spawn(victim.name, victim.cmd.Path, victim.cmd.Args[1:]...); err != nil {
+		if err := box.spawn(victim.ID, victim.Cmd().Path, victim.Cmd().Args[1:]...); err != nil {
 			return err
 		}
 	}

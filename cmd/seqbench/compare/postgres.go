@@ -123,10 +123,7 @@ func (p *postgresPair) spawn(node int, role string) error {
 	}
 	server, err := box.process(name)
 	// SIGKILL would leave the server's children and shared memory behind.
-	box.onClose(func() {
-		_ = server.cmd.Process.Signal(syscall.SIGQUIT) // The server may have ended.
-		<-server.exited
-	})
+	box.onClose(func() { _ = server.Stop(context.Background(), syscall.SIGQUIT) }) // The server may have ended.
 	return err
 }
 

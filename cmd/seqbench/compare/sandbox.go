@@ -11,12 +11,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/node/cluster"
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 )
 
 const (
@@ -41,9 +40,8 @@ type sandbox struct {
 }
 
 type process struct {
-	name   string
-	cmd    *exec.Cmd
-	exited chan struct{}
+	child.Process
+	// killed is set if the benchmark has ended the process.
 	killed bool
 }
 
@@ -105,7 +103,7 @@ func eachNode(f func(i int) string) (list []string) {
 func (b *sandbox) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(b.path(program), args...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + b.dir}
-	cmd.SysProcAttr = cluster.ChildAttr()
+	cmd.SysProcAttr = child.Attr(0)
 	if b.user != nil {
 		cmd.SysProcAttr.Credential, cmd.Dir = b.user, b.dir
 	}
@@ -124,27 +122,17 @@ func (b *sandbox) spawn(name, program string, args ...string) error {
 	if err := os.MkdirAll(b.file(name), 0o700); err != nil {
 		return err
 	}
-	log, err := os.Create(b.file(name + ".log"))
-	if err != nil {
+	p := &process{ID: name, LogPath: b.file(name + ".log"), Launch: b.start}
+	if err := p.Start(b.command(program, args...)); err != nil {
 		return err
 	}
-	defer log.Close()
-	p := &process{name: name, cmd: b.command(program, args...), exited: make(chan struct{})}
-	p.cmd.Stdout, p.cmd.Stderr = log, log
-	if err := b.start(p.cmd); err != nil {
-		return err
-	}
-	go func() {
-		_ = p.cmd.Wait()
-		close(p.exited)
-	}()
 	b.processes = append(b.processes, p)
 	return nil
 }
 
 func (b *sandbox) process(name string) (*process, error) {
 	for _, p := range b.processes {
-		if p.name == name {
+		if p.ID == name {
 			return p, nil
 		}
 	}
@@ -153,18 +141,14 @@ func (b *sandbox) process(name string) (*process, error) {
 
 // kill ends the process and its children, such as a Redis AOF rewrite.
 func (p *process) kill() {
-	if !notify.Closed(p.exited) {
-		_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // The process may have just exited.
-	}
-	<-p.exited
+	_ = p.Kill()
 	p.killed = true
 }
 
 func (b *sandbox) checkAlive() error {
 	for _, p := range b.processes {
-		if !p.killed && notify.Closed(p.exited) {
-			log, _ := os.ReadFile(b.file(p.name + ".log")) // Report the exit even if the log is unreadable.
-			return fmt.Errorf("%s ended with %v: %s", p.name, p.cmd.ProcessState, strings.TrimSpace(string(log[max(0, len(log)-600):])))
+		if !p.killed && !p.Running() {
+			return fmt.Errorf("%s ended with %v: %s", p.ID, p.Cmd().ProcessState, p.Tail(600))
 		}
 	}
 	return nil

@@ -32,7 +32,7 @@ func (b *sandbox) families() ([][]procfs.ProcStat, error) {
 			continue // The process has just ended.
 		}
 		for i, p := range b.processes {
-			if pid := p.cmd.Process.Pid; stat.PID == pid || stat.PPID == pid {
+			if pid := p.Cmd().Process.Pid; stat.PID == pid || stat.PPID == pid {
 				families[i] = append(families[i], stat)
 			}
 		}

@@ -59,8 +59,8 @@ func (s *shell) runWithoutLowMargin(script string) {
 // logged waits for a pattern in the log, and returns its last group.
 func (p *process) logged(pattern string) string {
 	p.s.Helper()
-	p.s.await(pattern, func() bool { return regexp.MustCompile(pattern).MatchString(p.log.String()) })
-	return p.s.find(p.log.String(), pattern)
+	p.s.await(pattern, func() bool { return regexp.MustCompile(pattern).MatchString(p.Log()) })
+	return p.s.find(p.Log(), pattern)
 }
 
 // checksums describes the files in some directories, whatever these are called.

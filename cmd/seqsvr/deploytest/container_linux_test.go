@@ -26,7 +26,7 @@ func TestNodeLimitsItsRuntimeToWhatTheContainerLeaves(t *testing.T) {
 		} {
 			node := n.startAlone(c.wrapper, c.flags)
 			n.run(showRuntimeLimit, "limit "+c.wantMB+" MB")
-			if strings.Contains(node.log.String(), warning) != c.warns {
+			if strings.Contains(node.Log(), warning) != c.warns {
 				n.Errorf("with %s, want a warning: %t", c.flags, c.warns)
 			}
 			stop(node)

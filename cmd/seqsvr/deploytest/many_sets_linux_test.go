@@ -63,7 +63,7 @@ func (n *network) runBriefly(command string, lines int, want ...string) string {
 // Set.
 func (n *network) expectAnswersOrBlame(frozen int) {
 	node := n.nodes[frozen-1]
-	n.must(node.cmd.Process.Signal(syscall.SIGSTOP))
+	n.must(node.Signal(syscall.SIGSTOP))
 	named := regexp.MustCompile(fmt.Sprintf(`(?i)\bset "?s%[1]d\b|\bs%[1]d\b.* unreachable`, frozen))
 	commands := []string{
 		"status", "status --check", "set list", "set status", "nodes", "version", "top", "space list", "lease",
@@ -94,7 +94,7 @@ func (n *network) expectAnswersOrBlame(frozen int) {
 			n.Errorf("with s%d frozen, %s", frozen, failure)
 		}
 	}
-	n.must(node.cmd.Process.Signal(syscall.SIGCONT))
+	n.must(node.Signal(syscall.SIGCONT))
 	n.eventually("seqctl status --check")
 }
 

@@ -17,7 +17,7 @@ const freePorts = " --listen 127.0.0.1:0 --redis 127.0.0.1:0 --http 127.0.0.1:0"
 
 func (p *process) addr(name string) string {
 	awaitReady(p)
-	return regexp.MustCompile(name + `=(\S+)`).FindStringSubmatch(p.out.String())[1]
+	return regexp.MustCompile(name + `=(\S+)`).FindStringSubmatch(p.Stdout())[1]
 }
 
 // mapPort forwards a new port to addr, as docker run -p does.

@@ -70,8 +70,8 @@ func TestNodesThatAreNotMembersAreRefused(t *testing.T) {
 		k.next(c, "the replacement")
 
 		n.run(plainCtl + "nodes remove n3")
-		if _ = replacement.cmd.Wait(); replacement.cmd.ProcessState.ExitCode() != 2 {
-			t.Errorf("a running node that is removed ends with %v", replacement.cmd.ProcessState)
+		if replacement.exitCode() != 2 {
+			t.Errorf("a running node that is removed ends with %v", replacement.Cmd().ProcessState)
 		}
 		n.run("rm -r 10.0.0.3/lib/data")
 		startAll(n.nodes[2])
@@ -213,7 +213,7 @@ func TestNodesRecoverFromFullDisksWithoutWaitingForTheStopTimeout(t *testing.T) 
 			_, _ = n.try(fmt.Sprintf("seqctl --timeout 1s --server %s alloc $(seq %d %d)", allNodes, cold*1000, cold*1000+500))
 			full := 0
 			for _, p := range n.nodes {
-				full += min(1, strings.Count(p.log.String(), "the disk is full"))
+				full += min(1, strings.Count(p.Log(), "the disk is full"))
 			}
 			return full >= 2
 		})

@@ -72,6 +72,10 @@ func on(host, line string) string {
 	return fmt.Sprintf("ip netns exec %[1]s sh -ec 'mount --bind %[1]s/lib /var/lib; mount --bind %[1]s/shm /dev/shm; exec %[2]s'", host, line)
 }
 
+func (p *process) runsOn(host string) bool {
+	return strings.HasPrefix(p.line, "ip netns exec "+host+" ")
+}
+
 func (n *network) blocks(heading string) []string { return n.blocksOf("deployment", heading) }
 
 func (n *network) blocksOf(name, heading string) (blocks []string) {
@@ -96,7 +100,7 @@ func (n *network) follow(blocks []string) (out string) {
 		out = n.runCommands(servers.ReplaceAllString(block, ""))
 		starts := servers.FindAllStringSubmatch(block, -1)
 		for _, m := range starts {
-			if strings.HasPrefix(m[1], "seqsvr create") {
+			if strings.Contains(m[1], " create ") {
 				n.run(on(m[2], m[1]))
 				continue
 			}

@@ -52,12 +52,12 @@ func TestConnectionsLeaveDescriptorsForTheStore(t *testing.T) {
 				}
 			}
 		}
-		backups := func() int { return strings.Count(node.log.String(), "backup made") }
+		backups := func() int { return strings.Count(node.Log(), "backup made") }
 		before := backups()
 		n.run("seqctl advance 1 --to 1000")
 		n.await("two more backups", func() bool { return backups() >= before+2 })
 		n.run("seqctl alloc 1", "1001")
-		if log := node.log.String(); strings.Contains(log, "too many open files") || !strings.Contains(log, `"open files limit": 256`) {
+		if log := node.Log(); strings.Contains(log, "too many open files") || !strings.Contains(log, `"open files limit": 256`) {
 			n.Error("want evictions that name the limit, and no failure to open a file")
 		}
 	})
@@ -134,7 +134,7 @@ func TestNodeShedsManyKeyReadsInsteadOfRunningOutOfMemory(t *testing.T) {
 			return refused.Load() > 0 || n.Failed()
 		})
 		n.eventually("curl -sf 127.0.0.1:7180/metrics | grep -x 'seqsvr_keys_in_flight 0'")
-		n.Logf("%d served, %d refused, %s", served.Load(), refused.Load(), n.run(fmt.Sprintf("grep VmHWM /proc/%d/status", node.cmd.Process.Pid)))
+		n.Logf("%d served, %d refused, %s", served.Load(), refused.Load(), n.run(fmt.Sprintf("grep VmHWM /proc/%d/status", node.PID())))
 		stop(node)
 	})
 }

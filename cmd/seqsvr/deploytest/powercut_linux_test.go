@@ -55,7 +55,7 @@ func TestFilesReportedAsWrittenSurviveAPowerCut(t *testing.T) {
 
 		node = n.start(on("10.0.0.1", "seqsvr run --data /var/lib/first --backup-dir disk/b/scheduled"))
 		n.eventually("ls disk/b/scheduled/*.seqbackup")
-		n.await("the backup's log line", func() bool { return strings.Contains(node.log.String(), "backup made") })
+		n.await("the backup's log line", func() bool { return strings.Contains(node.Log(), "backup made") })
 		node.kill()
 		survives("scheduled/")
 

@@ -2,6 +2,7 @@
 package deploytest_test
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -110,10 +112,9 @@ func (s *shell) eventually(script string) {
 }
 
 type process struct {
-	s        *shell
-	line     string
-	cmd      *exec.Cmd
-	out, log *testenv.LogBuffer
+	*child.Process
+	s    *shell
+	line string
 }
 
 // server matches the command of a server that has a store.
@@ -132,43 +133,42 @@ func (s *shell) start(line string) *process {
 }
 
 func (s *shell) startOnly(line string) *process {
-	p := &process{s: s, line: line, log: &testenv.LogBuffer{}}
-	s.Cleanup(func() {
-		if p.kill(); s.Failed() {
-			log := p.log.String()
-			s.Logf("%s:\n%s", p.line, log[max(0, len(log)-4000):])
-		}
-	})
+	p := &process{Process: child.For(s, line), s: s, line: line}
 	return p.start()
 }
 
 func (p *process) start() *process {
-	p.cmd, p.out = p.s.command("exec "+p.line), &testenv.LogBuffer{}
-	p.cmd.Stdout, p.cmd.Stderr = p.out, p.log
-	p.s.must(p.cmd.Start())
+	p.s.must(p.Start(p.s.command("exec " + p.line)))
 	return p
 }
 
-func (p *process) kill() {
-	_ = p.cmd.Process.Kill()
-	_ = p.cmd.Wait()
+func (p *process) kill() { _ = p.Kill() }
+
+func killAll(all ...*process) {
+	for _, p := range all {
+		p.kill()
+	}
+}
+
+// exitCode waits until the process has ended.
+func (p *process) exitCode() int {
+	_ = p.Wait(context.Background())
+	return p.Cmd().ProcessState.ExitCode()
 }
 
 func awaitReady(all ...*process) {
 	for _, p := range all {
 		p.s.Helper()
-		p.s.await(p.line, func() bool { return strings.HasPrefix(p.out.String(), "ready ") })
+		p.s.must(p.WaitReady(p.s.Context()))
 	}
 }
 
 // stop sends SIGTERM to all processes at once, and checks that each exits with status 0.
 func stop(all ...*process) {
 	for _, p := range all {
-		p.s.must(p.cmd.Process.Signal(syscall.SIGTERM))
+		p.s.must(p.Signal(syscall.SIGTERM))
 	}
 	for _, p := range all {
-		if err := p.cmd.Wait(); err != nil {
-			p.s.Fatalf("%s: %v", p.line, err)
-		}
+		p.s.must(p.Wait(p.s.Context()))
 	}
 }

@@ -314,8 +314,8 @@ func TestRecoveredNodeIgnoresItsOldMembers(t *testing.T) {
 				}
 				block("-D")
 				for _, p := range n.nodes[1:] {
-					if _ = p.cmd.Wait(); p.cmd.ProcessState.ExitCode() != 2 || strings.Contains(p.log.String(), "graceful shutdown failed") {
-						t.Fatalf("%s: %v", p.line, p.cmd.ProcessState)
+					if p.exitCode() != 2 || strings.Contains(p.Log(), "graceful shutdown failed") {
+						t.Fatalf("%s: %v", p.line, p.Cmd().ProcessState)
 					}
 				}
 				awaitReady(n.nodes[0])

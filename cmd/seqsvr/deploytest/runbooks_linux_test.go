@@ -152,8 +152,8 @@ func TestRecoveryCanBeKilledAndRepeated(t *testing.T) {
 		// Restart the two nodes that still have pre-recovery data. Both must exit with an error,
 		// even though they form a majority of the old Raft group.
 		for _, p := range []*process{n.nodes[1].start(), n.nodes[2].start()} {
-			if _ = p.cmd.Wait(); p.cmd.ProcessState.ExitCode() != 2 || strings.HasPrefix(p.out.String(), "ready") {
-				t.Fatalf("%s: %v", p.line, p.cmd.ProcessState)
+			if p.exitCode() != 2 || strings.HasPrefix(p.Stdout(), "ready") {
+				t.Fatalf("%s: %v", p.line, p.Cmd().ProcessState)
 			}
 		}
 

@@ -47,9 +47,9 @@ func TestSystemdIsNotifiedAndCrashExitCodeAllowsRestart(t *testing.T) {
 	awaitReady(p)
 	s.run("seqsvr health --http "+p.addr("http"), "ready")
 
-	s.must(p.cmd.Process.Signal(syscall.SIGSEGV))
-	if err := p.cmd.Wait(); err == nil || p.cmd.ProcessState.ExitCode() == 2 || !strings.Contains(p.log.String(), "SIGSEGV") {
-		t.Errorf("a crash ends with %v, which systemd does not restart", err)
+	s.must(p.Signal(syscall.SIGSEGV))
+	if code := p.exitCode(); code == 0 || code == 2 || !strings.Contains(p.Log(), "SIGSEGV") {
+		t.Errorf("a crash ends with %v, which systemd does not restart", p.Cmd().ProcessState)
 	}
 	s.run("seqsvr run --lease-ttl soon || test $? = 2")
 }

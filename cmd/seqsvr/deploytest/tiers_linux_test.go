@@ -24,16 +24,16 @@ func (n *network) startFromPage(block string) (started []*process) {
 	return started
 }
 
+// bootstrapTiers follows the page on separate tiers. The last block of that section is a configuration file.
+func (n *network) bootstrapTiers() { n.follow(n.blocksOf("separate-tiers", "Bootstrap a cluster")[:2]) }
+
 func TestSeparateTiersGrowFromTheFoldersOfInit(t *testing.T) {
 	isolated(t, func(n *network) {
 		n.addMachine(5)
 		n.settings = []string{"SEQ_LEASE_TTL=10s"} // No machine is lost, and a busy one must skip no number.
 		const asPatientAdmin = asAdmin + `seqctl() { command seqctl --timeout 1m "$@"; }; `
 
-		blocks := n.blocksOf("separate-tiers", "Bootstrap a cluster")
-		first := n.startFromPage(blocks[0])
-		awaitReady(first...)
-		n.run(blocks[1])
+		n.bootstrapTiers()
 		n.eventually(asAdmin + "seqctl status --check")
 		n.fails("seqctl --server 10.0.0.1:7100 --timeout 1s alloc 1", "TLS")
 		n.fails("seqctl --server 10.0.0.1:7100 --ca cluster/admin/ca.crt alloc 1", "needs a login")
@@ -42,12 +42,12 @@ func TestSeparateTiersGrowFromTheFoldersOfInit(t *testing.T) {
 		c := n.dialAsApp("10.0.0.1:7100,10.0.0.2:7100")
 		l := n.startLoad(c)
 
-		blocks = n.blocksOf("separate-tiers", "Add nodes")
+		blocks := n.blocksOf("separate-tiers", "Add nodes")
 		added := n.startFromPage(blocks[0])
 		awaitReady(added[1])
 		n.run(asPatientAdmin + blocks[1])
 		awaitReady(added[0])
-		first[2].kill()
+		n.nodes[2].kill()
 		n.run("rm cluster/admin/prometheus/seqsvr-node-st3.yml")
 		n.awaitOwners(c, 3)
 
@@ -73,20 +73,15 @@ func TestSeparateTiersGrowFromTheFoldersOfInit(t *testing.T) {
 
 func TestSeparateTiersAreRecoveredByTheManual(t *testing.T) {
 	isolated(t, func(n *network) {
-		blocks := n.blocksOf("separate-tiers", "Bootstrap a cluster")
-		nodes := n.startFromPage(blocks[0])
-		awaitReady(nodes...)
-		n.run(blocks[1])
+		n.bootstrapTiers()
 		app, key := n.dialAsApp("10.0.0.1:7100,10.0.0.2:7100"), client.UID(7)
 		last := n.allocate(app, key)
-		for _, p := range nodes {
-			p.kill()
-		}
+		killAll(n.nodes...)
 		n.run("rm -r 10.0.0.[23]/lib/seqsvr/st*")
 		n.fails("seqsvr recover --config cluster/st1/storesvr.yaml", "needs the binary storesvr")
 
 		recovered := n.startFromPage(n.blocksOf("recovery", "With separate tiers")[0])
-		startAll(nodes[1:]...)
+		startAll(n.nodes[1:]...)
 		if next := n.allocate(app, key); next <= last {
 			t.Fatalf("%d follows %d", next, last)
 		}

@@ -6,7 +6,6 @@
 package powercut
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -14,6 +13,7 @@ import (
 	"path/filepath"
 
 	"github.com/seqsvr/seqsvr/internal/files"
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 )
 
 const (
@@ -104,9 +104,4 @@ func (d *Disk) Restore() error {
 // Unmount detaches the Disk. Its image remains.
 func (d *Disk) Unmount() error { return run("umount", d.dir) }
 
-func run(argv ...string) error {
-	if out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%v: %w: %s", argv, err, bytes.TrimSpace(out))
-	}
-	return nil
-}
+func run(argv ...string) error { return child.Run(exec.Command(argv[0], argv[1:]...)) }

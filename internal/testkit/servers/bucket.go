@@ -14,6 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -49,16 +50,9 @@ func StartBucket(t testing.TB) (addr string) {
 	for flag := range strings.FieldsSeq("master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc") {
 		args = append(args, "-"+flag+"="+portOf(testenv.FreeAddr(t)))
 	}
-	var log bytes.Buffer
 	cmd := exec.Command("weed", args...)
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, []string{"HOME=" + dir, "TMPDIR=" + dir}, &log, &log
-	testenv.Must(t, cmd.Start())
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		if _ = cmd.Wait(); t.Failed() {
-			t.Logf("the S3 server's log ends with:\n%s", log.Bytes()[max(0, log.Len()-2000):])
-		}
-	})
+	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "TMPDIR=" + dir}
+	child.StartFor(t, cmd)
 
 	transport, err := minio.DefaultTransport(false)
 	testenv.Must(t, err)

@@ -4,7 +4,7 @@
 package servers
 
 import (
-	"bytes"
+	"context"
 	"database/sql"
 	"net"
 	"os"
@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -27,9 +28,7 @@ const startTimeout = 2 * time.Minute
 // PostgreSQL starts a server with the given NAME=VALUE settings, and returns its data source name.
 func PostgreSQL(t testing.TB, driver string, settings ...string) string {
 	s := newServer(t, "postgres", "/usr/lib/postgresql/*/bin")
-	if out, err := s.command("initdb", "--no-sync", "--auth=trust", "--username=test", "--encoding=UTF8", "--no-locale", s.dir+"/data").CombinedOutput(); err != nil {
-		t.Fatalf("initdb: %v\n%s", err, out)
-	}
+	must(t, child.Run(s.command("initdb", "--no-sync", "--auth=trust", "--username=test", "--encoding=UTF8", "--no-locale", s.dir+"/data")))
 	args := []string{"-D", s.dir + "/data", "-k", s.dir, "-c", "listen_addresses="}
 	for _, setting := range settings {
 		args = append(args, "-c", setting)
@@ -43,11 +42,8 @@ func PostgreSQL(t testing.TB, driver string, settings ...string) string {
 // Standby starts a copy of the PostgreSQL server on a loopback port, which streams from it. It returns its own loopback port.
 func Standby(t testing.TB, driver, primaryPort string) (port string) {
 	s := newServer(t, "postgres", "/usr/lib/postgresql/*/bin")
-	backup := s.command("pg_basebackup", "--host=127.0.0.1", "--port="+primaryPort, "--username=test", "--pgdata="+s.dir+"/data",
-		"--write-recovery-conf", "--no-sync", "--checkpoint=fast")
-	if out, err := backup.CombinedOutput(); err != nil {
-		t.Fatalf("pg_basebackup: %v\n%s", err, out)
-	}
+	must(t, child.Run(s.command("pg_basebackup", "--host=127.0.0.1", "--port="+primaryPort, "--username=test", "--pgdata="+s.dir+"/data",
+		"--write-recovery-conf", "--no-sync", "--checkpoint=fast")))
 	_, port, _ = net.SplitHostPort(testenv.FreeAddr(t))
 	s.serve(syscall.SIGQUIT, "postgres", "-D", s.dir+"/data", "-k", s.dir, "-h", "127.0.0.1", "-p", port, "-c", "fsync=off")
 	s.await(driver, "postgres://test@127.0.0.1:"+port+"/postgres?sslmode=disable", "SELECT 1")
@@ -75,10 +71,8 @@ func MariaDB(t testing.TB, driver string, options ...string) string {
 	// A server that starts deletes the temporary tables in its tmpdir, which can crash another server that uses them.
 	args := []string{"--no-defaults", "--datadir=" + s.dir + "/data", "--tmpdir=" + s.dir, "--innodb-log-file-size=8M"}
 	install := exec.Command("mariadb-install-db", append(args, "--auth-root-authentication-method=normal", "--skip-test-db")...)
-	install.Dir, install.SysProcAttr = s.dir, childAttr(s.uid)
-	if out, err := install.CombinedOutput(); err != nil {
-		t.Fatalf("mariadb-install-db: %v\n%s", err, out)
-	}
+	install.Dir, install.SysProcAttr = s.dir, child.Attr(s.uid)
+	must(t, child.Run(install))
 	s.serve(syscall.SIGKILL, "mariadbd", slices.Concat(args, []string{"--socket=" + s.dir + "/socket", "--skip-networking"}, options)...)
 	s.await(driver, source, "CREATE DATABASE IF NOT EXISTS test")
 	return source + "test"
@@ -93,9 +87,7 @@ func MySQL(t testing.TB, driver string, options ...string) string {
 	// This server accepts root, and its binaries may be in a directory that no other user can reach.
 	s := &server{t: t, bin: bin, dir: shortTempDir(t)}
 	args := []string{"--no-defaults", "--user=root", "--datadir=" + s.dir + "/data", "--tmpdir=" + s.dir, "--innodb-redo-log-capacity=32M"}
-	if out, err := s.command("mysqld", append(args, "--initialize-insecure")...).CombinedOutput(); err != nil {
-		t.Fatalf("mysqld: %v\n%s", err, out)
-	}
+	must(t, child.Run(s.command("mysqld", append(args, "--initialize-insecure")...)))
 	args = append(args, "--socket="+s.dir+"/socket", "--skip-networking", "--mysqlx=0", "--performance-schema=0", "--skip-log-bin")
 	s.serve(syscall.SIGKILL, "mysqld", append(args, options...)...)
 	source := "root@unix(" + s.dir + "/socket)/"
@@ -145,22 +137,14 @@ func newServer(t testing.TB, program, debianDir string) *server {
 
 func (s *server) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(filepath.Join(s.bin, program), args...)
-	cmd.Dir, cmd.SysProcAttr = s.dir, childAttr(s.uid)
+	cmd.Dir, cmd.SysProcAttr = s.dir, child.Attr(s.uid)
 	return cmd
 }
 
+// serve starts the server, and stops it with the signal when the test ends.
 func (s *server) serve(stop os.Signal, program string, args ...string) {
-	var log bytes.Buffer
-	cmd := s.command(program, args...)
-	cmd.Stderr = &log
-	must(s.t, cmd.Start())
-	s.t.Cleanup(func() {
-		_ = cmd.Process.Signal(stop)
-		_ = cmd.Wait()
-		if s.t.Failed() {
-			s.t.Logf("%s: %s", program, log.Bytes()[max(0, log.Len()-1500):])
-		}
-	})
+	p := child.StartFor(s.t, s.command(program, args...))
+	s.t.Cleanup(func() { _ = p.Stop(context.Background(), stop) })
 }
 
 // await repeats a statement until the server has started and executes it.
@@ -168,14 +152,8 @@ func (s *server) await(driver, source, statement string) {
 	db, err := sql.Open(driver, source)
 	must(s.t, err)
 	defer db.Close()
-	deadline := time.Now().Add(startTimeout)
-	for range time.Tick(20 * time.Millisecond) {
+	testenv.EventuallySucceeds(s.t, startTimeout, func() error {
 		_, err := db.Exec(statement)
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			s.t.Fatalf("the database server did not start: %v", err)
-		}
-	}
+		return err
+	})
 }

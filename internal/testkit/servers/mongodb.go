@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"testing"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -14,12 +15,10 @@ func MongoDB(t testing.TB, flags ...string) (addr string) {
 	testenv.NeedPrograms(t, "mongod")
 	addr = testenv.FreeAddr(t)
 	host, port, _ := net.SplitHostPort(addr)
-	cmd := exec.CommandContext(t.Context(), "mongod", "--dbpath", t.TempDir(), "--bind_ip", host, "--port", port,
+	cmd := exec.Command("mongod", "--dbpath", t.TempDir(), "--bind_ip", host, "--port", port,
 		"--nounixsocket", "--wiredTigerCacheSizeGB", "0.25")
 	cmd.Args = append(cmd.Args, flags...)
-	cmd.SysProcAttr = childAttr(0)
-	must(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() })
+	child.StartFor(t, cmd)
 	testenv.EventuallySucceeds(t, startTimeout, func() error {
 		conn, err := net.Dial("tcp", addr)
 		if err != nil {

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 )
 
 // built is the directory of the binaries that this process has built.
@@ -62,9 +64,7 @@ func build(t testing.TB, name, path string) {
 	// link. With -exec, it runs "cp BINARY path" instead of the binary.
 	cmd := exec.Command("go", "run", "-exec", "cp", "./cmd/"+name, path)
 	cmd.Dir = filepath.Clean(root)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build %s: %v\n%s", name, err, out)
-	}
+	Must(t, child.Run(cmd))
 }
 
 // RemoveBinaries removes what [Binaries] has built.

@@ -4,6 +4,8 @@ package testenv
 import (
 	"flag"
 	"os"
+	"runtime"
+	"strconv"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
@@ -37,6 +39,12 @@ func Long(t testing.TB) {
 	if os.Getenv("SEQ_ALL") == "" && os.Getenv("SEQ_LONG") == "" {
 		t.Skip("long: set SEQ_ALL=1")
 	}
+}
+
+// MostlyWaits is for the TestMain of a package whose parallel tests mostly wait for timers. It runs eight of
+// them at a time even on a machine with fewer processors, unless -parallel is given.
+func MostlyWaits() {
+	_ = flag.Set("test.parallel", strconv.Itoa(max(8, runtime.GOMAXPROCS(0))))
 }
 
 // Must ends the test if err is not nil.

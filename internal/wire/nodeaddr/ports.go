@@ -5,8 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"os"
-	"runtime"
+	"net/netip"
 	"strconv"
 	"sync"
 	"syscall"
@@ -39,7 +38,7 @@ func takeBlock() (*block, error) {
 	start := rand.IntN(blocks)
 	for i := range blocks {
 		first := portLow + (start+i)%blocks*blockPorts
-		ln, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(first)))
+		ln, err := net.Listen("tcp", loopback(first))
 		if err == nil {
 			return &block{holder: ln, first: first}, nil
 		}
@@ -59,68 +58,49 @@ func (b *block) next() int {
 	return b.first + 1 + b.used%(blockPorts-1)
 }
 
-func listen() (net.Listener, error) {
+// bind reports whether a listener could take an IPv4 address. It does not listen there itself, because a child
+// that is forked meanwhile would keep the port in use until it executes its program.
+func bind(addr netip.AddrPort) error {
+	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		return err
+	}
+	defer syscall.Close(socket)
+	syscall.CloseOnExec(socket)
+	if err := syscall.SetsockoptInt(socket, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err != nil {
+		return err
+	}
+	return syscall.Bind(socket, &syscall.SockaddrInet4{Addr: addr.Addr().As4(), Port: int(addr.Port())})
+}
+
+// IsFreePort reports whether this process could listen at an IPv4 address.
+func IsFreePort(addr string) bool {
+	parsed, err := netip.ParseAddrPort(addr)
+	return err == nil && parsed.Addr().Is4() && bind(parsed) == nil
+}
+
+// FreePorts returns n distinct free addresses on loopback.
+func FreePorts(n int) (addrs []string, err error) {
 	b, err := ownBlock()
 	if err != nil {
 		return nil, err
 	}
-	for range blockPorts {
-		ln, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(b.next())))
-		if err == nil {
-			return ln, nil
+	for range blockPorts - 1 {
+		if addr := loopback(b.next()); IsFreePort(addr) {
+			addrs = append(addrs, addr)
 		}
-		if !errors.Is(err, syscall.EADDRINUSE) {
-			return nil, err
+		if len(addrs) == n {
+			return addrs, nil
 		}
 	}
 	return nil, fmt.Errorf("no free port between %d and %d", b.first, b.first+blockPorts)
 }
 
-// delayForks keeps new processes from starting, because one would keep a tested port open until it executes
-// its program.
-func delayForks() (resume func()) {
-	if runtime.GOOS != "linux" { // net.Listen may take this lock itself.
-		return func() {}
-	}
-	finishPidfdCheck()
-	syscall.ForkLock.RLock()
-	return syscall.ForkLock.RUnlock
-}
-
-// finishPidfdCheck makes package os test its pidfd support now. That test runs once, at the first use of a
-// process, and forks without taking ForkLock.
-var finishPidfdCheck = sync.OnceFunc(func() {
-	if self, err := os.FindProcess(os.Getpid()); err == nil {
-		_ = self.Release()
-	}
-})
-
-// IsFreePort reports whether this process could listen at an address.
-func IsFreePort(addr string) bool {
-	defer delayForks()()
-	ln, err := net.Listen("tcp", addr)
-	return err == nil && ln.Close() == nil
-}
-
-// FreePorts returns n distinct free addresses. It keeps each port open until it has found them all.
-func FreePorts(n int) ([]string, error) {
-	defer delayForks()()
-	var addrs []string
-	for range n {
-		ln, err := listen()
-		if err != nil {
-			return nil, err
-		}
-		defer ln.Close()
-		addrs = append(addrs, ln.Addr().String())
-	}
-	return addrs, nil
-}
+func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
 // ReservePort chooses the port of HOST:0 for a listener that opens later. It leaves a connection in TIME_WAIT
 // there, so for a minute the kernel gives the port only to a listener that asks for it by number.
 func ReservePort(addr string) (int, error) {
-	defer delayForks()()
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {
 		return 0, err

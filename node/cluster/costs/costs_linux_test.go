@@ -25,6 +25,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/servers"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -59,11 +60,8 @@ func startMeteredNode(t testing.TB, processors int) *meteredNode {
 	if out, err := exec.Command(seqsvr, append([]string{"create"}, settings...)...).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	cmd := exec.CommandContext(t.Context(), "taskset", append([]string{"-c", fmt.Sprint("0-", processors-1), seqsvr, "run"}, settings...)...)
-	cmd.SysProcAttr = cluster.ChildAttr()
-	testenv.Must(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() })
-	n.pid = cmd.Process.Pid
+	cmd := exec.Command("taskset", append([]string{"-c", fmt.Sprint("0-", processors-1), seqsvr, "run"}, settings...)...)
+	n.pid = child.StartFor(t, cmd).PID()
 	testenv.EventuallySucceeds(t, time.Minute, func() error {
 		_, err := fetch(http.DefaultClient.Get("http://" + n.http + "/readyz"))
 		return err

@@ -2,17 +2,15 @@
 package otherclients
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"os"
 	"os/exec"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testkit/child"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -77,25 +75,9 @@ var faults = []struct {
 // callback.
 func run(t *testing.T, env []string, printed func(line string), command ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
-	var stderr bytes.Buffer
-	cmd.Env, cmd.Stderr, cmd.SysProcAttr = append(os.Environ(), env...), &stderr, cluster.ChildAttr()
-	stdout, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
-	var reading sync.WaitGroup
-	reading.Go(func() {
-		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			printed(lines.Text())
-		}
-	})
-	t.Cleanup(func() {
-		reading.Wait()
-		_ = cmd.Wait() // always an error, because the process was killed
-		if t.Failed() {
-			t.Logf("%q: %s", command, stderr.Bytes()[max(0, stderr.Len()-3000):])
-		}
-	})
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Env, cmd.Stdout = append(os.Environ(), env...), child.Lines(printed)
+	child.StartFor(t, cmd)
 }
 
 func build(t *testing.T, command ...string) {
