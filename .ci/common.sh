@@ -45,6 +45,9 @@ prepare() {
 # compile builds the tests of the given packages, so that no compiler runs beside their clusters.
 compile() { GOGC=400 go list -test -export "$@" >/dev/null; }
 
+# without removes the given packages from a list of import paths.
+without() { grep -vxFf <(go list "$@"); }
+
 # test_with_race_detector PACKAGE... [FLAG...]
 test_with_race_detector() {
   # Tests that build a program do so without cgo, like all other steps, and reuse the build cache.

@@ -95,4 +95,5 @@ jobs:
             builds-gate-
       - run: ${{ matrix.part == 'gate' && '.ci/run' || format('.ci/full {0}', matrix.part) }}
         env:
-          SEQ_SEED: ${{ inputs.seed }}
+          # A release runs the simulations from a fixed seed, so that its result can be repeated. The nightly run draws a new one.
+          SEQ_SEED: ${{ inputs.seed || (github.ref_type == 'tag' && '1') || '' }}
