@@ -34,7 +34,7 @@ func (p *Plan) reconcile() (err error) {
 		err = fmt.Errorf("%w: %s", err, adviseSilent(own, silent.sets...))
 	}
 	if err != nil {
-		return fmt.Errorf("keys may have migrated since %s was written, so the other Sets must say who owns them: nothing was changed: %w", p.Base.Name, err)
+		return fmt.Errorf("%s may have missed a migration, so the other Sets must say who owns the keys: nothing was changed: %w", p.Base.Name, err)
 	}
 	if own.Directory == nil {
 		p.noteDirectory()
@@ -70,7 +70,8 @@ func adviseSilent(own *state.Meta, others ...string) string {
 	for _, set := range others {
 		flags = append(flags, Flag(set))
 	}
-	return fmt.Sprintf("repeat the command when Set %s runs; if it has lost data too, keep it stopped, pass %s, and recover it afterwards, as in %s",
+	return fmt.Sprintf("repeat the command when Set %s runs; if its addresses have changed, add a new backup of it to the folder of backups; "+
+		"if it has lost data too, keep it stopped, pass %s, and recover it afterwards, as in %s",
 		brief.Names(others), strings.Join(flags, " "), status.SeveralSetsRunbook)
 }
 

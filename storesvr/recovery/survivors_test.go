@@ -45,3 +45,16 @@ func TestThePlanSaysWhichSetWillClose(t *testing.T) {
 		}
 	}
 }
+
+// A Set that runs at other addresses is silent too, and must not be excluded.
+func TestTheRefusalNamesAStepForEachCauseOfSilence(t *testing.T) {
+	p := &Plan{Base: &Copy{Name: "old.seqbackup"}}
+	p.Base.Meta = metaOf(t, "s1", 3, "s2")
+	p.request.Survivors = func(*Copy, []*Copy) []*state.Meta { return nil }
+	err := p.reconcile()
+	for _, want := range []string{"when Set s2, s3 runs", "add a new backup", "--exclude s2 --exclude s3"} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("want %q in: %v", want, err)
+		}
+	}
+}
