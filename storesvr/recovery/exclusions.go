@@ -24,10 +24,5 @@ func excludes(exclusion, name string) bool {
 	return canonical(exclusion) == canonical(name)
 }
 
-// hasExactly is like Has, but tells the servers of a bucket apart in any case.
-func (e Exclusions) hasExactly(name string) bool {
-	return slices.ContainsFunc(e, func(x string) bool { return canonical(x) == canonical(name) })
-}
-
 // Flag returns the flag that excludes the named copy, quoted for a shell.
 func Flag(name string) string { return "--exclude " + shell.Quote(name) }

@@ -96,13 +96,10 @@ func (s *Survey) Excludes(name string) bool {
 	return excluded
 }
 
-// excludesPlace spares a named folder whose URL differs from an excluded one only in its endpoint. It is a
-// replica of that one.
+// excludesPlace spares a folder that the operator has named. The exclusion then means something else, such as a Set of
+// that name, or the bucket of which the folder is a replica.
 func (s *Survey) excludesPlace(name string, origin Origin) bool {
-	if origin == InFolder {
-		return s.Exclude.hasExactly(name)
-	}
-	return s.Exclude.Has(name)
+	return origin != InFolder && s.Exclude.Has(name)
 }
 
 func (s *Survey) search(ctx context.Context, place Place, origin Origin, wanted func(name string) bool) error {
