@@ -473,7 +473,7 @@ func loseOwner(t *testing.T, p *cluster.Processes, key client.Key) {
 		return owner >= 0
 	})
 	must(t, p.Allocs[owner].Kill())
-	must(t, p.Allocs[owner].RemoveArena())
+	must(t, p.Allocs[owner].RemoveData())
 }
 
 func TestExampleProgramRunsOnSQLiteAndPostgreSQL(t *testing.T) {
