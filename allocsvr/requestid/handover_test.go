@@ -91,8 +91,8 @@ func TestTransferredCacheIsUsedOnlyIfAllChunksArrived(t *testing.T) {
 			if ok != c.ok || ok && (e.Since != 900 || !reflect.DeepEqual(e.Entries, records(three))) {
 				t.Fatalf("%d records since %d, %v", len(e.Entries), e.Since, ok)
 			}
-			if c.at >= 5 && s.bytes != 0 {
-				t.Errorf("%d bytes are kept", s.bytes)
+			if c.at >= 5 && s.Bytes() != 0 {
+				t.Errorf("%d bytes are kept", s.Bytes())
 			}
 			if _, ok := s.Open(3, c.at); ok {
 				t.Error("used twice")
@@ -133,8 +133,8 @@ func TestReceivedCachesHaveMemoryLimitAndExpire(t *testing.T) {
 			p.Section = 4
 		}
 		s.must(t, seal(full), seqpb.RefusalCode_REFUSAL_BUSY)
-		if s.bytes > s.limit {
-			t.Errorf("%d bytes", s.bytes)
+		if s.Bytes() > s.limit {
+			t.Errorf("%d bytes", s.Bytes())
 		}
 		time.Sleep(keepFor + time.Second)
 		s.must(t, full, seqpb.RefusalCode_REFUSAL_NONE)
@@ -142,8 +142,8 @@ func TestReceivedCachesHaveMemoryLimitAndExpire(t *testing.T) {
 			t.Error("used after it expired")
 		}
 		time.Sleep(keepFor + time.Second)
-		if s.Sweep(); s.bytes != 0 || len(s.kept) != 0 {
-			t.Errorf("%d bytes are left", s.bytes)
+		if s.Sweep(); s.Bytes() != 0 || len(s.kept) != 0 {
+			t.Errorf("%d bytes are left", s.Bytes())
 		}
 	})
 }
@@ -152,15 +152,15 @@ func TestRequestIDsOfReleasedSectionsAreEvictedToFitIncomingOnes(t *testing.T) {
 	s := NewStage("c", 2, nil, 8)
 	s.limit = 3 * entryBytes * partEntries
 	s.Keep(7, 2, Export{Since: 900, Entries: records(2 * partEntries)})
-	if s.bytes == 0 {
+	if s.Bytes() == 0 {
 		t.Fatal("nothing is kept")
 	}
 	s.must(t, request(2*partEntries, 1), seqpb.RefusalCode_REFUSAL_NONE)
 	if _, ok := s.Open(3, 5); !ok {
 		t.Error("what came is not there")
 	}
-	if s.bytes != 0 {
-		t.Errorf("%d bytes are left", s.bytes)
+	if s.Bytes() != 0 {
+		t.Errorf("%d bytes are left", s.Bytes())
 	}
 }
 
@@ -188,7 +188,7 @@ func TestInvalidCacheTransferRequestsAreRejected(t *testing.T) {
 			q := request(3, 1)
 			c.change(q)
 			s.must(t, seal(q), c.want)
-			if s.bytes != 0 {
+			if s.Bytes() != 0 {
 				t.Error("something was kept")
 			}
 		})
@@ -224,8 +224,8 @@ func FuzzTakeWindow(f *testing.F) {
 		for no := range terms.Section(8) {
 			s.Open(no, terms.Epoch(1<<62))
 		}
-		if s.bytes != 0 {
-			t.Fatalf("%d bytes are left", s.bytes)
+		if s.Bytes() != 0 {
+			t.Fatalf("%d bytes are left", s.Bytes())
 		}
 	})
 }

@@ -189,6 +189,13 @@ func (s *Stage) Sweep() {
 	s.sweepLocked()
 }
 
+// Bytes returns the approximate memory that the staged caches use.
+func (s *Stage) Bytes() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.bytes
+}
+
 func (s *Stage) sweepLocked() {
 	now := time.Now()
 	for no, w := range s.kept {
