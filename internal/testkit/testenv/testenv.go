@@ -41,10 +41,10 @@ func Long(t testing.TB) {
 	}
 }
 
-// MostlyWaits is for the TestMain of a package whose parallel tests mostly wait for timers. It runs eight of
+// MostlyWaits is for the TestMain of a package whose parallel tests mostly wait for timers. It runs four of
 // them at a time even on a machine with fewer processors, unless -parallel is given.
 func MostlyWaits() {
-	_ = flag.Set("test.parallel", strconv.Itoa(max(8, runtime.GOMAXPROCS(0))))
+	_ = flag.Set("test.parallel", strconv.Itoa(max(4, runtime.GOMAXPROCS(0))))
 }
 
 // Must ends the test if err is not nil.
