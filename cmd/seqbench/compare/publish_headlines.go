@@ -15,32 +15,23 @@ const (
 type headline struct{ English, Chinese string }
 
 // productOf names an alternative in the READMEs without its settings, which the performance page has.
-func productOf(s *systemResults) headline {
-	switch {
-	case s.Name == "counter-row":
-		return headline{"counter row", "计数行"}
-	case s.Name == "counter-shared":
-		return headline{"batched counter rows", "批量更新的计数行"}
-	case strings.HasPrefix(s.Name, "redis"):
-		return headline{"Redis", "Redis"}
+func productOf(s *systemResults) string {
+	if strings.HasPrefix(s.Name, "redis") {
+		return "Redis"
 	}
-	return headline{s.Title, s.Title}
+	return s.Title
 }
 
 // headlineOf takes one figure from each of the systems.
 func (r *results) headlineOf(cell func(*systemResults) string, own string, peers ...string) headline {
-	var english, translated []string
+	var others []string
 	for _, name := range peers {
-		peer := r.system(name)
-		if peer.Name == "" { // A trial may leave it out.
-			continue
+		if peer := r.system(name); peer.Name != "" { // A trial may leave it out.
+			others = append(others, productOf(peer)+" "+cell(peer))
 		}
-		product := productOf(peer)
-		english = append(english, product.English+" "+cell(peer))
-		translated = append(translated, product.Chinese+" "+cell(peer))
 	}
-	first := cell(r.system(own)) + " | "
-	return headline{first + strings.Join(english, "<br>"), chinese.Replace(first + strings.Join(translated, "<br>"))}
+	english := cell(r.system(own)) + " | " + strings.Join(others, "<br>")
+	return headline{english, chinese.Replace(english)}
 }
 
 // Headlines returns the figures of the READMEs.
@@ -62,7 +53,6 @@ func (f *figures) Headlines() map[string]headline {
 		"InboxTail":     f.Inboxes.headlineOf(tail, "seqsvr", "redis-wait"),
 		"InboxFleet":    f.Fleet.headlineOf(rate("users"), "seqsvr", "redis-wait"),
 		"Conversations": f.Conversations.headlineOf(steady, "seqsvr-exact", "redis-wait"),
-		"Stored":        f.Messages.headlineOf(rate(messageCase(fewServers, chatLoad)), "seqsvr-log", "counter-row", "counter-shared"),
 		"Outage":        f.Kills.headlineOf(outage, "seqsvr-exact", "redis-wait", "etcd"),
 	}
 }

@@ -140,9 +140,8 @@ func TestPublishedHeadlinesCompareWithThePeerThatDoesTheSameWork(t *testing.T) {
 		"| 6,000 | Redis 8,000 |", "| 5,000 | Redis 8,000 |", "| 3.0 ms | Redis 3.0 ms |", "| 0.50 s | Redis 3.00 s<br>etcd 1.50 s |",
 	}
 	for path, own := range map[string][]string{
-		"README.md": append(headlines, "# Top\n\n## Performance\n\n| Measurement", "| 3,300 | counter row 2,200<br>batched counter rows 4,400 |",
-			"often faster.\n\n## Limits\n"),
-		"docs/README.zh-CN.md":     append(headlines, "| 3,300 | 计数行 2,200<br>批量更新的计数行 4,400 |", "也更快。\n\n## 限制\n"),
+		"README.md":                append(headlines, "# Top\n\n## Performance\n\n| Measurement", "often faster.\n\n## Limits\n"),
+		"docs/README.zh-CN.md":     append(headlines, "也更快。\n\n## 限制\n"),
 		"dist/surge/comparison.md": {"| seqsvr, exact space | 5,000 | 1,250 |"},
 		surgePath:                  {"WAIT: 100% is 8,000 a second"},
 		pagePath: {
