@@ -48,9 +48,9 @@ func redisTLSSettings(box *sandbox, i int) []string {
 }
 
 // FleetTable is the table of the run with many clients.
-func (f *figures) FleetTable() string {
+func (r *results) FleetTable() string {
 	columns := []string{"Highest rate", "Server CPU per number (µs)", "Rate with IDs", "CPU with IDs"}
-	return f.Fleet.table(columns, func(s *systemResults) (row []string) {
+	return r.table(columns, func(s *systemResults) (row []string) {
 		for _, workload := range []string{"users", "users-ids"} {
 			row = append(row, measured(s.Medians[workload].PerSecond), measured(s.Medians[workload].CPU))
 		}

@@ -86,7 +86,7 @@ func comparisonCommand(o *options) *cobra.Command {
 	fs.DurationVar(&o.warmup, "warmup", 300*time.Millisecond, "unmeasured time before each workload")
 	fs.StringVar(&o.bin, "bin", "", "directory with seqsvr and seqctl (the script builds them by default)")
 	fs.StringVar(&o.data, "data", "/var/tmp", "directory for the servers' temporary data, on the disk to measure")
-	fs.StringVar(&o.out, "out", "dist/comparison", "directory for comparison.md, comparison.json and comparison.svg")
+	fs.StringVar(&o.out, "out", "dist/comparison", "directory for comparison.md, comparison.json and any charts")
 	fs.DurationVar(&o.delays.roundTrip, "round-trip", 0, "time added to each round trip, between servers and from the client; needs root")
 	fs.DurationVar(&o.delays.sync, "sync-time", 0, "time added to each fsync and fdatasync of a server")
 	fs.IntVar(&o.users, "users", 5_000_000, "users, users-paced, push: number of uids")

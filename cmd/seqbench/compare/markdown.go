@@ -145,11 +145,8 @@ func (s *systemResults) steadyOrZero() steadyResult {
 	return *s.Steady
 }
 
-func tableHead(b *strings.Builder, columns ...string) {
-	if !strings.HasSuffix(b.String(), "\n\n") {
-		b.WriteString("\n")
-	}
-	tableRow(b, "System", columns...)
+func tableHead(b *strings.Builder, title string, columns ...string) {
+	tableRow(b, title, columns...)
 	fmt.Fprintf(b, "|---|%s\n", strings.Repeat("---:|", len(columns)))
 }
 

@@ -17,8 +17,7 @@ func (r *results) messageTable(of []application, cell func(sample) string) strin
 		titles = append(titles, s.Title)
 	}
 	var b strings.Builder
-	tableRow(&b, "Load", titles...)
-	fmt.Fprintf(&b, "|---|%s\n", strings.Repeat("---:|", len(titles)))
+	tableHead(&b, "Load", titles...)
 	for _, a := range of {
 		for _, l := range a.loads {
 			var cells []string

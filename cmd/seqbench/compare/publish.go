@@ -1,16 +1,13 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -20,10 +17,11 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 )
 
-// A part runs the comparison once for each system, and fills one section of the performance page.
+// A part is one run on one machine, and fills one section of the performance page. It is a comparison of its
+// systems, or else a command of its own.
 type part struct {
-	name    string
-	systems []string
+	name, command string
+	systems       []string
 	// trialFlags follow flags in a trial, and so override them.
 	flags, trialFlags string
 }
@@ -32,312 +30,212 @@ type part struct {
 // that take longest to fill.
 var parts = []part{
 	{
-		"inboxes", []string{"seqsvr", "redis-wait", "redis-async", "segments"},
+		"inboxes", "", []string{"seqsvr", "redis-wait", "redis-async", "segments"},
 		"--workloads users-paced,users,users-ids-paced,users-ids,loss --users 10000000 --callers 512 --rounds 3 --duration 2s --loss-duration 25s",
 		"--users 20000 --rounds 1 --duration 500ms --warmup 0s --loss-duration 6s",
 	},
 	{
-		"conversations", []string{"seqsvr-exact", "redis-wait", "postgres"},
+		"conversations", "", []string{"seqsvr-exact", "redis-wait", "postgres"},
 		"--workloads steady --request-ids --names 10000000 --callers 512 --steady-duration 20s --flushes 1",
 		"--names 20000 --steady-duration 2s --flushes 0",
 	},
 	{
-		"kills", []string{"seqsvr", "seqsvr-exact", "redis-wait", "etcd"},
+		"kills", "", []string{"seqsvr", "seqsvr-exact", "redis-wait", "etcd"},
 		"--workloads kill --callers 64 --rounds 7",
 		"--rounds 1",
 	},
 	{
-		"short", []string{"seqsvr", "seqsvr-exact", "redis-wait", "etcd", "postgres", "redis", "redis-sync", "segments"},
+		"short", "", []string{"seqsvr", "seqsvr-exact", "redis-wait", "etcd", "postgres", "redis", "redis-sync", "segments"},
 		"--workloads warm,chat,new --callers 64 --rounds 1 --duration 2s --warmup 1s",
 		"--duration 500ms --warmup 0s",
 	},
 	{
-		"cloud", []string{"seqsvr", "seqsvr-exact", "redis-wait", "etcd", "postgres"},
+		"cloud", "", []string{"seqsvr", "seqsvr-exact", "redis-wait", "etcd", "postgres"},
 		"--workloads chat-paced,chat-ids-paced --callers 64 --rounds 1 --duration 6s --warmup 2s --round-trip 2ms --sync-time 2ms --data /dev/shm",
 		"--duration 1s --warmup 0s",
 	},
 	{
-		pushPart, []string{"seqsvr", "seqsvr-exact", "redis-wait", "redis-async"},
+		"push", "", []string{"seqsvr", "seqsvr-exact", "redis-wait", "redis-async"},
 		"--workloads push --users 1000000 --rounds 1 --duration 10s",
 		"--users 20000 --duration 500ms",
 	},
 	{
-		surgePart, []string{"seqsvr-exact", "redis-wait"},
+		"surge", "", []string{"seqsvr-exact", "redis-wait"},
 		"--workloads surge --callers 100 --rounds 1 --duration 8s",
 		"--callers 20 --duration 500ms",
 	},
 	{
-		fleetPart, fleetSystems,
+		"fleet", "", fleetSystems,
 		"--workloads users,users-ids --users 1000000 --callers 256 --clients 200 --rounds 3 --duration 3s --warmup 1s",
 		"--users 20000 --clients 20 --rounds 1 --duration 500ms",
 	},
 	{
 		// The warm-up outlasts the queue of a busy counter row, which is about two seconds long.
-		messagesPart, namesOf(messageSystems),
+		"messages", "", namesOf(messageSystems),
 		"--workloads messages --callers 512 --rounds 1 --duration 4s --warmup 2s --round-trip 1ms --sync-time 1ms --data /dev/shm",
 		"--callers 64 --duration 1s --warmup 0s",
 	},
+	{"protocols", "go test ./node/cluster/costs", nil, "-run ^$ -bench . -benchtime 500ms", "-benchtime 10x"},
+	{"sdks", "scripts/bench-sdks", nil, "1", ""},
 }
 
-// separateParts share no figure with others, so each may come from another machine or build.
-var separateParts = []string{pushPart, surgePart, fleetPart, messagesPart}
-
+// These paths are relative to the repository.
 const (
-	messagesPart = "messages"
-	pushPart     = "push"
-	surgePart    = "surge"
-	fleetPart    = "fleet"
-	// sdksPart is measured by scripts/bench-sdks.
-	sdksPart   = "sdks"
-	sdksRounds = 1
-
-	// resultsPath has the committed results.
 	resultsPath = "cmd/seqbench/compare/results"
+	trialPath   = "dist/trial"
 )
 
 type publishOptions struct {
-	parts, without       []string
-	bin, data, out, root string
-	// reports has a folder for each part, with the files of a single comparison.
-	reports string
-	trial   bool
-	// repeat measures again what already has a result.
-	repeat bool
+	parts     []string
+	bin, data string
+	trial     bool
 }
 
 func partNames() (names []string) {
 	for _, p := range parts {
 		names = append(names, p.name)
 	}
-	return append(names, protocolsPart, sdksPart)
+	return names
 }
 
 func publishCommand() *cobra.Command {
 	var o publishOptions
 	cmd := &cobra.Command{
 		Use:   "publish",
-		Short: "Measure every published figure, and write the performance page, its chart and the READMEs' tables",
-		Long: `Measure every published figure, and write the performance page, its chart and the
+		Short: "Measure every published figure, and write the performance page, its charts and the READMEs' tables",
+		Long: `Measure every published figure, and write the performance page, its charts and the
 READMEs' tables. Run it as root in the repository, on an idle machine.
 
-Each system's result is saved at once, and another run measures only what is
-missing or outdated. If seqsvr is measured again in a part, so are its alternatives.
-Nothing is published until all parts are complete, and from one machine and one build.
-Only the parts push, surge, fleet, messages, protocols and sdks may each be from another.`,
+Each part's result is saved as soon as the part is complete.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.check(); err != nil {
+			if err := o.check(cmd.Context()); err != nil {
 				return err
-			}
-			o.repeat = cmd.Flags().Changed("parts")
-			o.reports = o.out
-			if !cmd.Flags().Changed("out") && !o.trial {
-				o.out = filepath.Join(o.root, resultsPath)
 			}
 			return o.run(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	fs := cmd.Flags()
-	fs.StringSliceVar(&o.parts, "parts", partNames(), "if given, parts to measure again; the others are read from the saved results, and all of them if this is empty")
+	fs.StringSliceVar(&o.parts, "parts", partNames(), "parts to measure; the others are read from the saved results")
 	fs.StringVar(&o.bin, "bin", "", "directory with seqsvr and seqctl (the script builds them by default)")
 	fs.StringVar(&o.data, "data", "/var/tmp", "directory for the servers' temporary data, on the disk to measure")
-	fs.StringVar(&o.out, "out", "dist/performance", "directory for the parts' reports; if given, also for the results, instead of "+resultsPath)
-	fs.StringVar(&o.root, "root", ".", "the repository")
-	fs.BoolVar(&o.trial, "trial", false, "test the setup with tiny loads; the results and pages go to the folder trial in --out")
-	fs.StringSliceVar(&o.without, "without", nil, "other systems to leave out of a trial")
+	fs.BoolVar(&o.trial, "trial", false, "test the setup with tiny loads; the results and pages go to "+trialPath)
 	return cmd
 }
 
-func (o *publishOptions) check() error {
-	if len(o.without) > 0 && !o.trial {
-		return cli.Usagef("--without needs --trial: the published page shows every system")
-	}
-	if len(o.without) > 0 {
-		others := slices.DeleteFunc(namesOf(allSystems()), func(name string) bool { return system{Name: name}.isSeqsvr() })
-		if err := checkNames("without", o.without, others); err != nil {
-			return err
-		}
-	}
-	if _, err := os.Stat(filepath.Join(o.root, pagePath)); err != nil {
-		return cli.Usagef("--root %s is not the repository: %v", o.root, err)
+func (o *publishOptions) selected() []part {
+	return slices.DeleteFunc(slices.Clone(parts), func(p part) bool { return !slices.Contains(o.parts, p.name) })
+}
+
+// check also finds a missing server before any time is spent.
+func (o *publishOptions) check(ctx context.Context) error {
+	if _, err := os.Stat(pagePath); err != nil {
+		return cli.Usagef("run this in the root of the repository: %v", err)
 	}
 	if len(o.parts) == 0 {
 		return nil
 	}
-	return checkNames("parts", o.parts, partNames())
+	if err := checkNames("parts", o.parts, partNames()); err != nil {
+		return err
+	}
+	for _, p := range o.selected() {
+		for _, s := range newResults(&options{systems: p.systems}).Systems {
+			if err := s.readVersions(ctx, &options{bin: o.bin}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func (o *publishOptions) run(ctx context.Context, stdout, progress io.Writer) error {
-	target := o.root
-	if o.trial {
-		o.out = filepath.Join(o.out, "trial")
-		o.reports, target = o.out, o.out
-	}
-	if err := o.checkPrograms(ctx, progress); err != nil {
-		return err
-	}
-	// A failed part does not stop the others, which take long. Loading the results reports it.
+	// A failed part does not stop the others, which take long.
 	var failed []string
-	for _, name := range partNames() {
-		if !slices.Contains(o.parts, name) {
-			continue
-		}
-		fmt.Fprintf(progress, "measuring %s\n", name)
+	for _, p := range o.selected() {
+		fmt.Fprintf(progress, "measuring %s\n", p.name)
 		began := time.Now()
-		if err := o.measure(ctx, name, progress); ctx.Err() != nil {
-			return fmt.Errorf("interrupted in the part %s: nothing is published", name)
-		} else if err != nil {
-			fmt.Fprintf(progress, "warning: %s: %v\n", name, err)
-			failed = append(failed, name)
+		if err := o.measure(ctx, p, progress); err != nil {
+			fmt.Fprintf(progress, "warning: %s: %v\n", p.name, err)
+			failed = append(failed, p.name)
 		}
-		fmt.Fprintf(progress, "%s took %v\n", name, time.Since(began).Round(time.Second))
+		fmt.Fprintf(progress, "%s took %v\n", p.name, time.Since(began).Round(time.Second))
 	}
 	if len(failed) > 0 {
-		return fmt.Errorf("nothing is published: %s failed: run publish without --parts to measure what is missing", strings.Join(failed, ","))
+		return fmt.Errorf("nothing is published: measure the rest with --parts %s", strings.Join(failed, ","))
 	}
 	figures, err := o.loadFigures()
 	if err != nil {
 		return fmt.Errorf("nothing is published: %w", err)
 	}
-	if err := figures.saveReports(o.reports); err != nil {
-		return err
-	}
-	files, err := figures.render(os.DirFS(o.root))
+	files, err := figures.render()
 	if err != nil {
 		return err
 	}
 	for _, f := range files {
-		path := filepath.Join(target, f.path)
-		if err := writeFile(path, f.text); err != nil {
+		if err := writeFile(o.target(f.path), f.text); err != nil {
 			return err
 		}
-		fmt.Fprintln(stdout, "wrote", path)
+		fmt.Fprintln(stdout, "wrote", o.target(f.path))
 	}
 	return nil
 }
 
-// checkPrograms finds a missing server before any time is spent, and prints the versions to be measured.
-func (o *publishOptions) checkPrograms(ctx context.Context, progress io.Writer) error {
-	var needed []*systemResults
-	for _, s := range allSystems() {
-		if slices.ContainsFunc(parts, func(p part) bool { return slices.Contains(o.parts, p.name) && slices.Contains(o.systemsOf(p), s.Name) }) {
-			needed = append(needed, &systemResults{system: s})
-		}
+// target returns where a file of the repository is written.
+func (o *publishOptions) target(path string) string {
+	if o.trial {
+		return filepath.Join(trialPath, path)
 	}
-	for _, s := range needed {
-		if err := s.readVersions(ctx, &options{bin: o.bin}); err != nil {
-			return err
-		}
-	}
-	for _, version := range versionsOf(needed) {
-		fmt.Fprintln(progress, "using", version)
-	}
-	return nil
+	return path
 }
 
-// measure runs what a part lacks. A system that fails does not stop the others.
-func (o *publishOptions) measure(ctx context.Context, name string, progress io.Writer) error {
-	built := &systemResults{system: system{programs: []string{"seqsvr"}}}
-	if err := built.readVersions(ctx, &options{bin: o.bin}); err != nil {
-		return err
-	}
-	here := thisMachine(built.Versions[0])
-	switch name {
-	case protocolsPart:
-		return o.measureProtocols(ctx, here, progress)
-	case sdksPart:
-		return o.measureSDKs(ctx, here, progress)
-	}
-	p := parts[slices.Index(partNames(), name)]
-	// If seqsvr is measured again, so are its alternatives, because two virtual machines with the same processor
-	// can differ severalfold in speed. An older result must not stand in for a failed run either.
-	if _, err := o.loadResult(p, p.systems[0], here); err != nil || o.repeat {
-		if err := os.RemoveAll(filepath.Join(o.out, name)); err != nil {
-			return err
-		}
-	}
-	var failures error
-	for _, system := range o.systemsOf(p) {
-		if _, err := o.loadResult(p, system, here); err == nil {
-			fmt.Fprintf(progress, "keeping %s\n", o.resultPath(p, system))
-		} else if err := o.measureSystem(ctx, p, system, progress); err != nil {
-			failures = errors.Join(failures, fmt.Errorf("%s: %w", system, err))
-		}
-	}
-	return failures
+func (o *publishOptions) resultPath(p part) string {
+	return o.target(filepath.Join(resultsPath, p.name+".json"))
 }
 
-// measureSystem uses a process of its own, because the delays need their own network namespace.
-func (o *publishOptions) measureSystem(ctx context.Context, p part, system string, progress io.Writer) error {
-	self, err := os.Executable()
-	if err != nil {
-		return err
+func (o *publishOptions) flagsOf(p part) string {
+	flags := p.flags
+	if p.command == "" {
+		flags = "--systems " + strings.Join(p.systems, ",") + " " + flags
 	}
-	dir, err := os.MkdirTemp("", "bench-compare-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	r := &results{Flags: o.flagsOf(p, system)}
-	paths := []string{"--bin", o.bin, "--data", o.data, "--out", dir, "--functions", filepath.Join(o.root, functionsPath)}
-	cmd := gentleCommand(ctx, self, slices.Concat(paths, strings.Fields(r.Flags))...)
-	cmd.Stderr = progress
-	if err := cmd.Run(); err != nil {
-		return err
-	}
-	if err := readJSON(filepath.Join(dir, "comparison.json"), r); err != nil {
-		return err
-	}
-	return writeJSON(o.resultPath(p, system), r)
-}
-
-func (o *publishOptions) systemsOf(p part) []string {
-	return slices.DeleteFunc(slices.Clone(p.systems), func(name string) bool { return slices.Contains(o.without, name) })
-}
-
-func (o *publishOptions) flagsOf(p part, system string) string {
-	flags := "--systems " + system + " " + p.flags
 	if o.trial {
 		flags += " " + p.trialFlags
 	}
 	return flags
 }
 
-func (o *publishOptions) measureSDKs(ctx context.Context, here origin, progress io.Writer) error {
-	var saved sdkResults
-	path := filepath.Join(o.out, sdksFile)
-	if !o.repeat && readJSON(path, &saved) == nil && saved.Origin == here {
-		fmt.Fprintf(progress, "keeping %s\n", path)
-		return nil
-	}
-	if err := os.RemoveAll(path); err != nil {
-		return err
-	}
-	script, err := filepath.Abs(filepath.Join(o.root, "scripts/bench-sdks"))
+// measure runs a part and saves its result. Even a comparison has a process of its own, because the delays
+// need their own network namespace.
+func (o *publishOptions) measure(ctx context.Context, p part, progress io.Writer) error {
+	dir, err := os.MkdirTemp("", "bench-compare-")
 	if err != nil {
 		return err
 	}
-	cmd, err := o.commandWithBinaries(ctx, script, strconv.Itoa(sdksRounds))
-	if err != nil {
-		return err
+	defer os.RemoveAll(dir)
+	command := strings.Fields(p.command)
+	if p.command == "" {
+		command = []string{"/proc/self/exe", "--bin", o.bin, "--data", o.data, "--out", dir}
 	}
-	var output bytes.Buffer
+	r := newResults(&options{})
+	r.Flags = o.flagsOf(p)
+	cmd := gentleCommand(ctx, command[0], append(command[1:], strings.Fields(r.Flags)...)...)
+	if o.bin != "" { // Tests then run the binaries that are being measured.
+		bin, err := filepath.Abs(o.bin)
+		if err != nil {
+			return err
+		}
+		cmd.Env = append(cmd.Environ(), "SEQSVR_BIN="+bin)
+	}
+	var output strings.Builder
 	cmd.Stdout, cmd.Stderr = io.MultiWriter(&output, progress), progress
 	if err := cmd.Run(); err != nil {
 		return err
 	}
-	return saveSDKs(o.out, output.String(), here.Version, sdksRounds)
-}
-
-// commandWithBinaries returns a command whose tests run the binaries that are being measured.
-func (o *publishOptions) commandWithBinaries(ctx context.Context, program string, args ...string) (*exec.Cmd, error) {
-	cmd := gentleCommand(ctx, program, args...)
-	if o.bin == "" {
-		return cmd, nil
+	if p.command != "" {
+		r.Complete, r.Output = true, strings.Split(strings.TrimSpace(output.String()), "\n")
+	} else if err := readJSON(filepath.Join(dir, "comparison.json"), r); err != nil {
+		return err
 	}
-	bin, err := filepath.Abs(o.bin)
-	cmd.Env = append(cmd.Environ(), "SEQSVR_BIN="+bin)
-	return cmd, err
+	return writeJSON(o.resultPath(p), r)
 }
 
 // gentleCommand returns a command that can stop its servers and remove their data when ctx ends.
@@ -345,11 +243,4 @@ func gentleCommand(ctx context.Context, program string, args ...string) *exec.Cm
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	return cmd
-}
-
-func writeFile(path, text string) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return err
-	}
-	return os.WriteFile(path, []byte(text), 0o644)
 }

@@ -22,8 +22,8 @@ func TestTheBestFiguresAreBold(t *testing.T) {
 func TestSizingAssumesEnoughCPUForThePublishedResult(t *testing.T) {
 	const root = "../../.."
 	var fleet results
-	testenv.Must(t, readJSON(filepath.Join(root, resultsPath, fleetPart, "seqsvr-exact.json"), &fleet))
-	assumed := regexp.MustCompile(`(\d+) µs of CPU time per number`).FindStringSubmatch(contents(t, root, "docs/operate/sizing.md"))
+	testenv.Must(t, readJSON(filepath.Join(root, resultsPath, "fleet.json"), &fleet))
+	assumed := regexp.MustCompile(`(\d+) µs of CPU time per number`).FindStringSubmatch(contents(t, root+"/docs/operate/sizing.md"))
 	if assumed == nil {
 		t.Fatal("docs/operate/sizing.md assumes no CPU time")
 	}

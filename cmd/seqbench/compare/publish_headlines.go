@@ -26,16 +26,14 @@ func productOf(s *systemResults) string {
 func (r *results) headlineOf(cell func(*systemResults) string, own string, peers ...string) headline {
 	var others []string
 	for _, name := range peers {
-		if peer := r.system(name); peer.Name != "" { // A trial may leave it out.
-			others = append(others, productOf(peer)+" "+cell(peer))
-		}
+		others = append(others, productOf(r.system(name))+" "+cell(r.system(name)))
 	}
 	english := cell(r.system(own)) + " | " + strings.Join(others, "<br>")
 	return headline{english, chinese.Replace(english)}
 }
 
 // Headlines returns the figures of the READMEs.
-func (f *figures) Headlines() map[string]headline {
+func (f figures) Headlines() map[string]headline {
 	rate := func(workload string) func(*systemResults) string {
 		return func(s *systemResults) string { return measured(s.Medians[workload].PerSecond) }
 	}
@@ -49,11 +47,11 @@ func (f *figures) Headlines() map[string]headline {
 	steady := func(s *systemResults) string { return measured(s.steadyRuns()[withIDs].FullRate) }
 	outage := func(s *systemResults) string { return seconds(s.outage()) }
 	return map[string]headline{
-		"Inboxes":       f.Inboxes.headlineOf(rate("users"), "seqsvr", "redis-wait"),
-		"InboxTail":     f.Inboxes.headlineOf(tail, "seqsvr", "redis-wait"),
-		"InboxFleet":    f.Fleet.headlineOf(rate("users"), "seqsvr", "redis-wait"),
-		"Conversations": f.Conversations.headlineOf(steady, "seqsvr-exact", "redis-wait"),
-		"Outage":        f.Kills.headlineOf(outage, "seqsvr-exact", "redis-wait", "etcd"),
+		"Inboxes":       f["inboxes"].headlineOf(rate("users"), "seqsvr", "redis-wait"),
+		"InboxTail":     f["inboxes"].headlineOf(tail, "seqsvr", "redis-wait"),
+		"InboxFleet":    f["fleet"].headlineOf(rate("users"), "seqsvr", "redis-wait"),
+		"Conversations": f["conversations"].headlineOf(steady, "seqsvr-exact", "redis-wait"),
+		"Outage":        f["kills"].headlineOf(outage, "seqsvr-exact", "redis-wait", "etcd"),
 	}
 }
 

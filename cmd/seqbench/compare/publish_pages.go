@@ -3,9 +3,8 @@ package main
 import (
 	"embed"
 	"fmt"
-	"io/fs"
+	"os"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"text/template"
@@ -22,17 +21,15 @@ const (
 //go:embed templates
 var templateFiles embed.FS
 
-var templates = template.Must(template.New("").Funcs(template.FuncMap{
+var templates = template.Must(template.New("").Option("missingkey=error").Funcs(template.FuncMap{
 	"commas": commas, "bestOfRows": bestOfRows, "bestOfColumns": bestOfColumns,
 }).ParseFS(templateFiles, "templates/*"))
 
 type renderedFile struct{ path, text string }
 
 // render returns the page, its charts, and the repository's READMEs with new performance sections.
-func (f *figures) render(repository fs.FS) ([]renderedFile, error) {
-	files := []renderedFile{
-		{lossPath, f.Inboxes.lossPlot()}, {surgePath, f.Surge.surgePlot()},
-	}
+func (f figures) render() ([]renderedFile, error) {
+	files := []renderedFile{{lossPath, f["inboxes"].lossPlot()}, {surgePath, f["surge"].surgePlot()}}
 	for _, page := range []struct{ path, template, section string }{
 		{pagePath, "performance.tmpl", ""},
 		{"README.md", "readme.tmpl", "Performance"},
@@ -44,7 +41,7 @@ func (f *figures) render(repository fs.FS) ([]renderedFile, error) {
 		}
 		text := b.String()
 		if page.section != "" {
-			old, err := fs.ReadFile(repository, page.path)
+			old, err := os.ReadFile(page.path)
 			if err != nil {
 				return nil, err
 			}
@@ -70,7 +67,7 @@ func replaceSection(page, title, body string) (string, error) {
 // table has a row for each system for which cells returns any.
 func (r *results) table(columns []string, cells func(*systemResults) []string) string {
 	var b strings.Builder
-	tableHead(&b, columns...)
+	tableHead(&b, "System", columns...)
 	for _, s := range r.Systems {
 		if row := cells(s); row != nil {
 			tableRow(&b, s.Title, row...)
@@ -97,9 +94,9 @@ func (s *systemResults) pacedLatency(workload string, field func(sample) float64
 }
 
 // InboxTable is the table of a users workload and its paced form.
-func (f *figures) InboxTable(workload string) string {
+func (r *results) InboxTable(workload string) string {
 	columns := []string{"Highest rate", "p50 (ms)", "p99 (ms)", "p99.9 (ms)"}
-	return f.Inboxes.table(columns, func(s *systemResults) []string {
+	return r.table(columns, func(s *systemResults) []string {
 		if len(s.Samples[workload]) == 0 {
 			return nil
 		}
@@ -109,8 +106,8 @@ func (f *figures) InboxTable(workload string) string {
 }
 
 // InboxOperations is the store operations per number.
-func (f *figures) InboxOperations() string {
-	operations := f.Inboxes.system("seqsvr").Medians["users-paced"].StoreOperations
+func (r *results) InboxOperations() string {
+	operations := r.system("seqsvr").Medians["users-paced"].StoreOperations
 	if operations == nil {
 		return notMeasured
 	}
@@ -120,7 +117,7 @@ func (f *figures) InboxOperations() string {
 // SteadyTable is the table of the steady workload.
 func (r *results) SteadyTable() string {
 	var b strings.Builder
-	tableHead(&b, "Highest rate", "Measured for (s)", "p99 (ms)")
+	tableHead(&b, "System", "Highest rate", "Measured for (s)", "p99 (ms)")
 	for _, s := range r.Systems {
 		for _, note := range []string{withIDs, withoutIDs} {
 			m, ok := s.steadyRuns()[note]
@@ -138,19 +135,17 @@ func (r *results) SteadyTable() string {
 }
 
 // ExactRun is the exact space's run of the steady workload.
-func (f *figures) ExactRun() steadyResult {
-	return f.Conversations.system("seqsvr-exact").steadyOrZero()
-}
+func (r *results) ExactRun() steadyResult { return r.system("seqsvr-exact").steadyOrZero() }
 
 // ShortTable is the table of the short workloads.
-func (f *figures) ShortTable() string {
-	return f.Short.workloadTable(func(s *systemResults, w workload) string { return measured(s.Medians[w.Name].PerSecond) })
+func (r *results) ShortTable() string {
+	return r.workloadTable(func(s *systemResults, w workload) string { return measured(s.Medians[w.Name].PerSecond) })
 }
 
 // CloudTable is the table of the run with delays.
-func (f *figures) CloudTable() string {
+func (r *results) CloudTable() string {
 	columns := []string{"p50 (ms)", "p99 (ms)", "p50 with IDs", "p99 with IDs"}
-	return f.Cloud.table(columns, func(s *systemResults) (row []string) {
+	return r.table(columns, func(s *systemResults) (row []string) {
 		for _, workload := range []string{"chat-paced", "chat-ids-paced"} {
 			row = append(row, s.pacedLatency(workload, p50Of), s.pacedLatency(workload, p99Of))
 		}
@@ -160,20 +155,15 @@ func (f *figures) CloudTable() string {
 
 var (
 	sdkNames = strings.NewReplacer("| go |", "| Go |", "| java |", "| Java, asynchronous calls |", "| node |", "| Node.js |", "| python |", "| Python, asyncio |")
+	sdkTable = regexp.MustCompile(`(?m)^\| SDK \|.*(\n\|.*)+`)
 	sdkRate  = regexp.MustCompile(`\d{4,}`)
 )
 
 // SDKTable is the table of scripts/bench-sdks, with names and rates in the style of the other tables.
-func (f *figures) SDKTable() string {
-	return sdkRate.ReplaceAllStringFunc(sdkNames.Replace(f.SDKs.Table), func(digits string) string {
+func (r *results) SDKTable() string {
+	table := sdkTable.FindString(strings.Join(r.Output, "\n"))
+	return sdkRate.ReplaceAllStringFunc(sdkNames.Replace(table), func(digits string) string {
 		rate, _ := strconv.ParseFloat(digits, 64) // Digits always parse.
 		return figure(rate)
 	})
-}
-
-// Versions lists the alternatives' programs. The saved results also name seqsvr's builds.
-func (f *figures) Versions() string {
-	all := slices.Concat(f.Inboxes.Systems, f.Conversations.Systems, f.Kills.Systems, f.Cloud.Systems, f.Short.Systems,
-		f.Messages.Systems, f.Push.Systems, f.Surge.Systems, f.Fleet.Systems)
-	return strings.Join(slices.DeleteFunc(versionsOf(all), func(line string) bool { return strings.HasPrefix(line, "seq") }), "\n")
 }

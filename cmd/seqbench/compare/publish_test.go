@@ -25,10 +25,10 @@ BenchmarkRedisCost/appendonly=no/op=read-2 3909 90000 ns/op 10.00 server-µs/op
 `
 
 // optionsOf parses a part's flags as the comparison does.
-func optionsOf(t *testing.T, p part, system string, trial bool) *options {
+func optionsOf(t *testing.T, p part, trial bool) *options {
 	t.Helper()
 	var o options
-	if err := comparisonCommand(&o).ParseFlags(strings.Fields((&publishOptions{trial: trial}).flagsOf(p, system))); err != nil {
+	if err := comparisonCommand(&o).ParseFlags(strings.Fields((&publishOptions{trial: trial}).flagsOf(p))); err != nil {
 		t.Fatalf("%s: %v", p.name, err)
 	}
 	return &o
@@ -36,38 +36,37 @@ func optionsOf(t *testing.T, p part, system string, trial bool) *options {
 
 func TestEveryPartIsAValidComparison(t *testing.T) {
 	for _, p := range parts {
+		if p.command != "" {
+			continue
+		}
 		for _, trial := range []bool{false, true} {
-			if err := optionsOf(t, p, strings.Join(p.systems, ","), trial).check(); err != nil {
+			if err := optionsOf(t, p, trial).check(); err != nil {
 				t.Errorf("%s: %v", p.name, err)
 			}
 		}
 	}
 }
 
-// measuredRepository returns a repository with results in dist, which spoil may change before they are
+// enterMeasuredRepository changes to a repository with results, which spoil may change before they are
 // saved. Unreplicated Redis is the fastest system in them, followed by replicated Redis and PostgreSQL.
-func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root string) {
-	root = t.TempDir()
-	err := os.CopyFS(root, fstest.MapFS{
+func enterMeasuredRepository(t *testing.T, spoil func(part string, r *results)) {
+	t.Chdir(t.TempDir())
+	testenv.Must(t, os.CopyFS(".", fstest.MapFS{
 		pagePath:               {Data: []byte("old")},
 		"README.md":            {Data: []byte("# Top\n\n## Performance\n\nold\n\n## Limits\n")},
 		"docs/README.zh-CN.md": {Data: []byte("# Top\n\n## 性能\n\nold\n\n## 限制\n")},
-	})
-	if err == nil {
-		err = saveSDKs(filepath.Join(root, "dist"), sdkOutput, "seqsvr 0", 3) // The SDKs may be measured with another build.
-	}
-	if err == nil {
-		err = writeFile(filepath.Join(root, "dist", protocolsFile), protocolsOutput)
-	}
+	}))
 	rates := map[string]float64{"redis": 9000, "redis-wait": 8000, "postgres": 7000, "seqsvr": 6000, "seqsvr-exact": 5000}
 	maps.Copy(rates, map[string]float64{"counter-shared": 4400, "seqsvr-log": 3300, "counter-row": 2200})
 	outages := map[string]float64{"redis": 0.1, "seqsvr-exact": 0.5, "etcd": 1.5}
 	for _, p := range parts {
-		for _, name := range p.systems {
-			o := publishOptions{out: filepath.Join(root, "dist")}
-			r := newResults(optionsOf(t, p, name, false))
-			r.Complete, r.Flags = true, o.flagsOf(p, name)
-			s := r.Systems[0]
+		var o publishOptions
+		r := newResults(&options{})
+		if p.command == "" {
+			r = newResults(optionsOf(t, p, false))
+		}
+		r.Complete, r.Flags, r.Output = true, o.flagsOf(p), strings.Split(protocolsOutput+sdkOutput, "\n")
+		for _, s := range r.Systems {
 			s.Loss = []second{{20_000, 2}, {}, {70_000, 900}}
 			rate := max(rates[s.Name], 1000)
 			s.Push = &pushResult{CallP50: 30000 / rate, P50: 32000 / rate, P99: 50, StartSeconds: 5, IdlePercent: 2, BytesPerKey: 300}
@@ -75,7 +74,7 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 			for _, w := range r.Workloads {
 				s.add(w.Name, sample{PerSecond: rate, P50: 9000 / rate, P99: 2, P999: 3, MissedSchedule: s.Name == "postgres"})
 			}
-			if p.name == messagesPart {
+			if p.name == "messages" {
 				for _, a := range applications {
 					for _, l := range a.loads {
 						s.add(messageCase(a, l), sample{PerSecond: rate, P50: 5, P99: 7, CPU: 90, DatabaseCPU: 30})
@@ -95,55 +94,47 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 			if outage, ok := outages[s.Name]; ok {
 				s.Kills = []killResult{{Outage: outage}}
 			}
-			spoil(p.name, r)
-			if err == nil {
-				err = writeJSON(o.resultPath(p, name), r)
-			}
 		}
+		spoil(p.name, r)
+		testenv.Must(t, writeJSON(o.resultPath(p), r))
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return root
 }
 
-func publishFrom(t *testing.T, root string, more ...string) (code int, stderr string) {
+func publish(t *testing.T, more ...string) (code int, stderr string) {
 	var b strings.Builder
 	cmd := command()
 	cmd.SetOut(io.Discard)
-	code = cli.Run(t.Context(), cmd, append([]string{"publish", "--parts=", "--root", root, "--out", filepath.Join(root, "dist")}, more...), &b)
+	cmd.SetErr(&b)
+	code = cli.Run(t.Context(), cmd, append([]string{"publish", "--parts="}, more...), &b)
 	return code, b.String()
 }
 
-func contents(t *testing.T, root, path string) string {
+func contents(t *testing.T, path string) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, path))
-	if err != nil {
-		t.Fatal(err)
-	}
+	text, err := os.ReadFile(path)
+	testenv.Must(t, err)
 	return string(text)
 }
 
 func TestPublishedHeadlinesCompareWithThePeerThatDoesTheSameWork(t *testing.T) {
-	root := measuredRepository(t, func(string, *results) {})
+	enterMeasuredRepository(t, func(string, *results) {})
 	var first string
 	for range 2 {
-		if code, stderr := publishFrom(t, root); code != 0 {
+		if code, stderr := publish(t); code != 0 {
 			t.Fatalf("exit %d: %s", code, stderr)
 		}
-		if now := contents(t, root, "README.md"); first != "" && now != first {
+		if now := contents(t, "README.md"); first != "" && now != first {
 			t.Errorf("publishing again changed the README to:\n%s", now)
 		}
-		first = contents(t, root, "README.md")
+		first = contents(t, "README.md")
 	}
 	headlines := []string{
 		"| 6,000 | Redis 8,000 |", "| 5,000 | Redis 8,000 |", "| 3.0 ms | Redis 3.0 ms |", "| 0.50 s | Redis 3.00 s<br>etcd 1.50 s |",
 	}
 	for path, own := range map[string][]string{
-		"README.md":                append(headlines, "# Top\n\n## Performance\n\n| Measurement", "often faster.\n\n## Limits\n"),
-		"docs/README.zh-CN.md":     append(headlines, "也更快。\n\n## 限制\n"),
-		"dist/surge/comparison.md": {"| seqsvr, exact space | 5,000 | 1,250 |"},
-		surgePath:                  {"WAIT: 100% is 8,000 a second"},
+		"README.md":            append(headlines, "# Top\n\n## Performance\n\n| Measurement", "often faster.\n\n## Limits\n"),
+		"docs/README.zh-CN.md": append(headlines, "也更快。\n\n## 限制\n"),
+		surgePath:              {"WAIT: 100% is 8,000 a second"},
 		pagePath: {
 			"| Allocate, inboxes | – | – | 54.6 | – | 11.0 |", "`Diff`, inboxes | 12.0 | – | – | – | 10.0 |", "`Diff`, inboxes | 1,580 | – |",
 			"WAIT | 8,000 | 1.1 | 2.0 | 3.0 |", "| PostgreSQL, 1 standby | fell behind |", "WAIT, without IDs | 16,000 |",
@@ -151,105 +142,57 @@ func TestPublishedHeadlinesCompareWithThePeerThatDoesTheSameWork(t *testing.T) {
 			"| 2 | 3 | 5 | 4 | 3.00 s", "| Go | 15,200 |\n\n", "| seqsvr, exact space | 6.0 | 6.4 | 50.0 | 5.0 | 2.0 | 300 |",
 		},
 	} {
-		text := strings.ReplaceAll(contents(t, root, path), "**", "")
+		text := strings.ReplaceAll(contents(t, path), "**", "")
 		for _, want := range own {
 			if !strings.Contains(text, want) || strings.Contains(text, "\nold\n") {
 				t.Errorf("%s: want %q and no old text in:\n%s", path, want, text)
 			}
 		}
 	}
-	if chart := contents(t, root, "dist/short/comparison.svg"); !strings.Contains(chart, ">9,000<") {
-		t.Errorf("the chart lacks a rate:\n%s", chart)
-	}
 }
 
-func TestEachPartHasAReportInTheDefaultDirectory(t *testing.T) {
-	root := measuredRepository(t, func(string, *results) {})
-	if err := os.CopyFS(filepath.Join(root, resultsPath), os.DirFS("results")); err != nil {
-		t.Fatal(err)
-	}
-	t.Chdir(root)
-	cmd := command()
-	cmd.SetOut(io.Discard)
-	if code := cli.Run(t.Context(), cmd, []string{"publish", "--parts="}, t.Output()); code != 0 {
-		t.Fatalf("exit %d", code)
-	}
-	for _, p := range parts {
-		var r results
-		if err := readJSON(filepath.Join("dist/performance", p.name, "comparison.json"), &r); err != nil || len(r.Systems) != len(p.systems) {
-			t.Errorf("%s: %d systems, want %d: %v", p.name, len(r.Systems), len(p.systems), err)
-		}
-	}
-	if text := contents(t, root, "dist/performance/sdks/sdks.json"); !strings.Contains(text, "| SDK |") {
-		t.Errorf("the SDKs' report has no table: %s", text)
-	}
-}
-
-func TestNothingIsPublishedFromIncompleteOrMixedResults(t *testing.T) {
-	for want, spoil := range map[string]func(*results){
-		"other flags":       func(r *results) { r.Flags = "--rounds 1" },
-		"is incomplete":     func(r *results) { r.Complete = false },
-		"another processor": func(r *results) { r.CPU = "another processor" },
-		"seqsvr 2":          func(r *results) { r.system("seqsvr-exact").Versions = []string{"seqsvr 2"} },
-	} {
-		root := measuredRepository(t, func(part string, r *results) {
-			if part == "cloud" {
-				spoil(r)
-			}
-		})
-		if code, stderr := publishFrom(t, root); code != cli.ExitFailed || !strings.Contains(stderr, want) || contents(t, root, pagePath) != "old" {
-			t.Errorf("%s: exit %d: %s", want, code, stderr)
-		}
-	}
-}
-
-func TestPushMayBeFromAnotherMachineButOnlyAsAWhole(t *testing.T) {
-	for moved, want := range map[string]int{"": 0, "redis-wait": cli.ExitFailed} {
-		root := measuredRepository(t, func(part string, r *results) {
-			if part == pushPart && (moved == "" || r.Systems[0].Name == moved) {
-				r.CPU = "another processor"
-			}
-		})
-		if code, stderr := publishFrom(t, root); code != want {
-			t.Errorf("%q was measured elsewhere: exit %d: %s", moved, code, stderr)
-		}
-	}
-}
-
-func TestThePageNamesTheMachineOfEachPart(t *testing.T) {
-	root := measuredRepository(t, func(part string, r *results) {
-		if part == pushPart || part == surgePart {
-			r.CPU = "the processor for " + part
+func TestNothingIsPublishedFromAResultWithOtherFlags(t *testing.T) {
+	enterMeasuredRepository(t, func(part string, r *results) {
+		if part == "cloud" {
+			r.Flags = "--rounds 1"
 		}
 	})
-	if code, stderr := publishFrom(t, root); code != 0 {
+	if code, stderr := publish(t); code != cli.ExitFailed || !strings.Contains(stderr, "other flags") || contents(t, pagePath) != "old" {
+		t.Errorf("exit %d: %s", code, stderr)
+	}
+}
+
+func TestAFailedPartKeepsItsResultAndThePages(t *testing.T) {
+	enterMeasuredRepository(t, func(string, *results) {})
+	testenv.Must(t, os.CopyFS("scripts", fstest.MapFS{"bench-sdks": {Data: []byte("#!/bin/sh\nexit 1\n"), Mode: 0o755}}))
+	saved := contents(t, resultsPath+"/sdks.json")
+	code, stderr := publish(t, "--parts=sdks")
+	if code != cli.ExitFailed || !strings.Contains(stderr, "--parts sdks") || contents(t, pagePath) != "old" || contents(t, resultsPath+"/sdks.json") != saved {
+		t.Errorf("exit %d: %s", code, stderr)
+	}
+}
+
+func TestThePageNamesEveryMachine(t *testing.T) {
+	enterMeasuredRepository(t, func(part string, r *results) {
+		if part == "push" {
+			r.CPU = "another processor"
+		}
+	})
+	if code, stderr := publish(t); code != 0 {
 		t.Fatalf("exit %d: %s", code, stderr)
 	}
-	for _, want := range []string{cpuModel(), "the processor for push", "the processor for surge"} {
-		if !strings.Contains(contents(t, root, pagePath), want) {
+	for _, want := range []string{cpuModel(), "another processor"} {
+		if !strings.Contains(contents(t, pagePath), want) {
 			t.Errorf("the page lacks %q", want)
 		}
 	}
 }
 
 func TestNothingIsMeasuredIfAServerIsMissing(t *testing.T) {
-	root := measuredRepository(t, func(string, *results) {})
+	enterMeasuredRepository(t, func(string, *results) {})
 	t.Setenv("PATH", t.TempDir())
-	if code, stderr := publishFrom(t, root, "--parts=kills"); code != cli.ExitFailed || !strings.Contains(stderr, "cannot run") || strings.Contains(stderr, "measuring") {
+	if code, stderr := publish(t, "--parts=kills"); code != cli.ExitFailed || !strings.Contains(stderr, "cannot run") || strings.Contains(stderr, "measuring") {
 		t.Errorf("exit %d: %s", code, stderr)
-	}
-}
-
-// Results of an earlier machine with the same processor must not stand beside new ones.
-func TestAnOutdatedResultOfSeqsvrOutdatesItsAlternatives(t *testing.T) {
-	root, bin := measuredRepository(t, func(string, *results) {}), t.TempDir()
-	testenv.Must(t, os.WriteFile(filepath.Join(bin, "seqsvr"), []byte("#!/bin/sh\necho seqsvr 2\n"), 0o755))
-	// Without a system to measure, only the removal happens.
-	surge := parts[slices.Index(partNames(), surgePart)]
-	o := publishOptions{bin: bin, out: filepath.Join(root, "dist"), without: surge.systems}
-	testenv.Must(t, o.measure(t.Context(), surgePart, io.Discard))
-	if _, err := os.Stat(o.resultPath(surge, "redis-wait")); !os.IsNotExist(err) {
-		t.Errorf("the result of Redis was kept: %v", err)
 	}
 }
 
@@ -296,28 +239,28 @@ func TestOneLateRoundOfThreeLeavesTheMedianLatency(t *testing.T) {
 	}
 }
 
-func TestBadPublishFlagsAreUsageErrors(t *testing.T) {
-	root := measuredRepository(t, func(string, *results) {})
-	for _, args := range []string{"--parts=all", "--without=etcd", "--without=seqsvr --trial", "--root=" + filepath.Join(root, "dist")} {
-		flag, _, _ := strings.Cut(args, "=")
-		if code, stderr := publishFrom(t, root, strings.Fields(args)...); code != cli.ExitUsage || !strings.Contains(stderr, flag) {
-			t.Errorf("%s: exit %d: %s", args, code, stderr)
-		}
+func TestMistakesInPublishingAreUsageErrors(t *testing.T) {
+	if code, stderr := publish(t); code != cli.ExitUsage || !strings.Contains(stderr, "root of the repository") {
+		t.Errorf("in another folder: exit %d: %s", code, stderr)
+	}
+	enterMeasuredRepository(t, func(string, *results) {})
+	if code, stderr := publish(t, "--parts=all"); code != cli.ExitUsage || !strings.Contains(stderr, "--parts") {
+		t.Errorf("an unknown part: exit %d: %s", code, stderr)
 	}
 }
 
 func TestPagesAreWrittenFromTheCommittedResults(t *testing.T) {
-	const root = "../../.."
-	f, err := (&publishOptions{out: filepath.Join(root, resultsPath)}).loadFigures()
+	t.Chdir("../../..")
+	f, err := new(publishOptions).loadFigures()
 	if err != nil {
 		t.Fatalf("%v: run scripts/bench-compare publish", err)
 	}
-	files, err := f.render(os.DirFS(root))
+	files, err := f.render()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, file := range files {
-		if contents(t, root, file.path) != file.text {
+		if contents(t, file.path) != file.text {
 			t.Errorf("%s is outdated: run scripts/bench-compare publish --parts=", file.path)
 		}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -36,6 +37,8 @@ type results struct {
 	Clients int `json:"clients,omitempty"`
 	// Flags are those of a published result.
 	Flags string `json:"flags,omitempty"`
+	// Output has the lines that a part printed, if it is not a comparison.
+	Output []string `json:"output,omitempty"`
 }
 
 type systemResults struct {
@@ -139,17 +142,49 @@ func (r *results) method() string {
 	return text
 }
 
-func (r *results) save(dir string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("--out: %w", err)
+// system returns a system's results, which are empty if it was not measured.
+func (r *results) system(name string) *systemResults {
+	for _, s := range r.Systems {
+		if s.Name == name {
+			return s
+		}
 	}
-	write := func(name, text string) error { return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644) }
-	err := writeJSON(filepath.Join(dir, "comparison.json"), r)
+	return &systemResults{}
+}
+
+func (r *results) save(dir string) error {
+	err := errors.Join(writeJSON(filepath.Join(dir, "comparison.json"), r), writeFile(filepath.Join(dir, "comparison.md"), r.markdown()))
 	if len(r.withLoss()) > 0 {
-		err = errors.Join(err, write("loss.svg", r.lossPlot()))
+		err = errors.Join(err, writeFile(filepath.Join(dir, "loss.svg"), r.lossPlot()))
 	}
 	if len(r.withSurge()) > 0 {
-		err = errors.Join(err, write("surge.svg", r.surgePlot()))
+		err = errors.Join(err, writeFile(filepath.Join(dir, "surge.svg"), r.surgePlot()))
 	}
-	return errors.Join(err, write("comparison.md", r.markdown()), write("comparison.svg", r.plot()))
+	return err
+}
+
+func readJSON(path string, into any) error {
+	encoded, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(encoded, into); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
+}
+
+func writeJSON(path string, value any) error {
+	encoded, err := json.MarshalIndent(value, "", "  ")
+	if err != nil {
+		return err
+	}
+	return writeFile(path, string(encoded)+"\n")
+}
+
+func writeFile(path, text string) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(path, []byte(text), 0o644)
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/xml"
 	"io"
 	"os"
 	"path/filepath"
@@ -40,10 +39,6 @@ func TestReportShowsMediansAndTotalsAndFlagsMissingRounds(t *testing.T) {
 			t.Errorf("want %q in\n%s", want, got)
 		}
 	}
-	plot := r.plot()
-	if err := xml.Unmarshal([]byte(plot), new(struct{})); err != nil || !strings.Contains(plot, ">2,000<") {
-		t.Errorf("want valid XML with the median: %v\n%s", err, plot)
-	}
 }
 
 func TestReportShowsStoreOperationsAndAnyMissedSchedule(t *testing.T) {
@@ -71,7 +66,7 @@ func TestComparisonIsMarkedIncompleteIfServerIsNotInstalled(t *testing.T) {
 	if code := cli.Run(t.Context(), cmd, []string{"--systems", "etcd", "--out", dir}, &stderr); code != cli.ExitFailed || !strings.Contains(stderr.String(), "cannot run etcd") {
 		t.Errorf("exit %d: %s", code, &stderr)
 	}
-	for ext, want := range map[string]string{"json": `"complete": false`, "md": "incomplete", "svg": "incomplete"} {
+	for ext, want := range map[string]string{"json": `"complete": false`, "md": "incomplete"} {
 		if got, err := os.ReadFile(filepath.Join(dir, "comparison."+ext)); !strings.Contains(string(got), want) {
 			t.Errorf("want %q in the %s file: %v\n%s", want, ext, err, got)
 		}
