@@ -13,7 +13,7 @@ import (
 // waiting call only while there is evidence of congestion.
 type ClientWindow struct {
 	// Small and large calls wait apart, and each kind may fill the limit, so neither holds up the other.
-	small, large gate
+	small, large Gate
 	// most is the ceiling of the limit.
 	most int
 
@@ -26,14 +26,14 @@ type ClientWindow struct {
 // at most perCall. Small and large calls each get half of the queue, but no less than the initial limit.
 func NewClientWindow(queue, perCall int) *ClientWindow {
 	w := &ClientWindow{most: max(queue/2, clientInitial), rule: clientLimit{limit: clientInitial}}
-	for _, g := range []*gate{&w.small, &w.large} {
+	for _, g := range []*Gate{&w.small, &w.large} {
 		g.roomMax, g.review = min(perCall, w.most/2), w.review
 	}
 	w.update(time.Now(), func(int) {})
 	return w
 }
 
-func (w *ClientWindow) gateOf(keys int) *gate {
+func (w *ClientWindow) gateOf(keys int) *Gate {
 	if keys > largeCall {
 		return &w.large
 	}
@@ -44,7 +44,7 @@ func (w *ClientWindow) gateOf(keys int) *gate {
 // number, which is higher for a fuller window.
 func (w *ClientWindow) Pressure(keys int) float64 {
 	if g := w.gateOf(keys); g.full() {
-		return 1 + g.load()
+		return 1 + g.Load()
 	}
 	return 0
 }
@@ -57,12 +57,12 @@ func (w *ClientWindow) Silent() bool {
 }
 
 // Take occupies room even if the window is full.
-func (w *ClientWindow) Take(keys int) Room { return w.gateOf(keys).take(keys) }
+func (w *ClientWindow) Take(keys int) Room { return w.gateOf(keys).Take(keys) }
 
-// Wait is like Semaphore.Wait. If the limit is at its ceiling, the SDK's queue is full, which counts as overload.
+// Wait is like Gate.Wait. If the limit is at its ceiling, the SDK's queue is full, which counts as overload.
 func (w *ClientWindow) Wait(ctx context.Context, work Work) (Room, error) {
 	g := w.gateOf(work.Keys)
-	room, err := g.wait(ctx, work)
+	room, err := g.Wait(ctx, work)
 	if errors.Is(err, ErrStalled) && g.limit.Load() == int64(w.most) {
 		err = ErrOverloaded
 	}
@@ -114,7 +114,7 @@ func (w *ClientWindow) update(now time.Time, change func(inFlight int)) {
 	if w.rule.congested(now) {
 		service = int64(w.latency.Mean() * 3 / 2)
 	}
-	for _, g := range [...]*gate{&w.small, &w.large} {
+	for _, g := range [...]*Gate{&w.small, &w.large} {
 		if g.limit.Load() != limit || g.service.Load() != service { // Every call reads this cache line.
 			g.limit.Store(limit)
 			g.service.Store(service)

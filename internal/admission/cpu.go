@@ -10,7 +10,7 @@ import (
 
 // Go's scheduler has no priorities: a heartbeat waits behind every runnable goroutine. So once the
 // scheduling delay rises, requests take turns. Only a few are runnable at a time, and the others are
-// parked in a Semaphore. The next one is admitted as soon as one runs, so no processor idles, and a delay
+// parked at a Gate. The next one is admitted as soon as one runs, so no processor idles, and a delay
 // that other processes cause refuses nothing.
 
 // NeedsTurn reports whether work with the given number of keys must call Turn. Large work always must,
@@ -26,7 +26,7 @@ func (n *Node) NeedsTurn(keys int) bool {
 func (n *Node) Turn(work Work, beforeWait func() context.Context) (_ Room, err error) {
 	large := work.Keys > turnCost
 	work.Keys = min(work.Keys+requestCost, turnCost)
-	room, ok := n.turns.tryTake(work.Keys)
+	room, ok := n.turns.TryTake(work.Keys)
 	if !ok {
 		n.slowDown()
 		if room, err = n.turns.Wait(beforeWait(), work); err != nil {

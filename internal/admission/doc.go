@@ -4,7 +4,7 @@
 // further work wait in a fair queue. Work that can no longer finish in time is refused before it starts.
 //
 //   - queue.go decides who goes next, and who is refused.
-//   - Semaphore and rateLimiter have fixed limits.
+//   - fixed.go has the gates with a fixed limit.
 //   - StoreWindow adapts a node's limit to the delay of its stores, by the rule in storelimit.go.
 //   - ClientWindow adapts an SDK's limit to the nodes' reports, by the rule in clientlimit.go.
 //   - budget.go limits what an SDK sends besides first attempts.

@@ -15,12 +15,12 @@ var (
 	ErrStalled = errors.New("earlier calls are still unanswered")
 )
 
-// gate counts the keys in flight, and queues the work that finds no room. It is the common part of
-// Semaphore, rateLimiter, StoreWindow and ClientWindow, which differ in how they set its limit.
+// Gate counts the keys in flight, and queues the work that finds no room. Its limit is fixed, unless a
+// StoreWindow or a ClientWindow adapts it.
 //
 // A gate has no goroutine. While there is room, entering and leaving take no lock and allocate nothing.
-type gate struct {
-	// The wait method sets crowded before it reads inFlight, and Leave changes inFlight before it reads
+type Gate struct {
+	// The Wait method sets crowded before it reads inFlight, and Leave changes inFlight before it reads
 	// crowded, so no waiter is overlooked.
 	inFlight, limit atomic.Int64
 	// crowded is a copy of !queue.empty().
@@ -51,15 +51,15 @@ const neverRefuse time.Duration = -1
 
 // Room is the part of a limit that some work occupies. The zero value is no room.
 type Room struct {
-	gate *gate
+	gate *Gate
 	keys int64
 }
 
 // full reports whether new work must wait. Any room admits work of any size.
-func (g *gate) full() bool { return g.crowded.Load() || g.inFlight.Load() >= g.limit.Load() }
+func (g *Gate) full() bool { return g.crowded.Load() || g.inFlight.Load() >= g.limit.Load() }
 
 // hasQueued reports whether work has just had to queue behind other work.
-func (g *gate) hasQueued() bool {
+func (g *Gate) hasQueued() bool {
 	at := g.queuedAt.Load()
 	if at != nil && time.Since(*at) > congestedFor {
 		g.queuedAt.CompareAndSwap(at, nil)
@@ -68,25 +68,25 @@ func (g *gate) hasQueued() bool {
 	return at != nil
 }
 
-// load returns the keys in flight as a share of the limit.
-func (g *gate) load() float64 { return float64(g.inFlight.Load()) / float64(g.limit.Load()) }
+// Load returns the keys in flight as a share of the limit.
+func (g *Gate) Load() float64 { return float64(g.inFlight.Load()) / float64(g.limit.Load()) }
 
-func (g *gate) roomFor(keys int) Room {
+func (g *Gate) roomFor(keys int) Room {
 	if g.roomMax > 0 {
 		return Room{g, int64(min(keys, g.roomMax))}
 	}
 	return Room{g, min(int64(keys), (g.limit.Load()+1)/2)}
 }
 
-// take occupies room even if the gate is full.
-func (g *gate) take(keys int) Room {
+// Take occupies room even if the gate is full.
+func (g *Gate) Take(keys int) Room {
 	room := g.roomFor(keys)
 	g.inFlight.Add(room.keys)
 	return room
 }
 
-// tryTake occupies room unless the gate is full.
-func (g *gate) tryTake(keys int) (_ Room, ok bool) {
+// TryTake occupies room unless the gate is full.
+func (g *Gate) TryTake(keys int) (_ Room, ok bool) {
 	for room := g.roomFor(keys); ; {
 		inFlight := g.inFlight.Load()
 		if g.crowded.Load() || inFlight >= g.limit.Load() {
@@ -98,10 +98,10 @@ func (g *gate) tryTake(keys int) (_ Room, ok bool) {
 	}
 }
 
-// wait returns room for the work when its turn has come. If the work's time runs out or ctx ends first,
+// Wait returns room for the work when its turn has come. If the work's time runs out or ctx ends first,
 // the error is ErrOverloaded or ErrStalled.
-func (g *gate) wait(ctx context.Context, work Work) (Room, error) {
-	if room, ok := g.tryTake(work.Keys); ok {
+func (g *Gate) Wait(ctx context.Context, work Work) (Room, error) {
+	if room, ok := g.TryTake(work.Keys); ok {
 		return room, nil
 	}
 	history := g.history
@@ -140,7 +140,7 @@ func (g *gate) wait(ctx context.Context, work Work) (Room, error) {
 	return w.room, w.err
 }
 
-func (g *gate) scheduleReviewLocked(after time.Duration) {
+func (g *Gate) scheduleReviewLocked(after time.Duration) {
 	if g.review == nil || g.reviewing || g.queue.empty() {
 		return
 	}
@@ -160,7 +160,7 @@ func (g *gate) scheduleReviewLocked(after time.Duration) {
 
 // admit applies a new limit or service time to the waiters. If progress is set, the time since the last
 // progress counts as queueing behind other work, and not as a stall.
-func (g *gate) admit(progress bool) {
+func (g *Gate) admit(progress bool) {
 	if !g.crowded.Load() {
 		return
 	}
@@ -174,7 +174,7 @@ func (g *gate) admit(progress bool) {
 }
 
 // admitLocked admits waiters while there is room, and refuses those that are too late.
-func (g *gate) admitLocked(now time.Time) {
+func (g *Gate) admitLocked(now time.Time) {
 	service := time.Duration(g.service.Load())
 	for !g.queue.empty() {
 		switch w := g.queue.next(); {
@@ -182,7 +182,7 @@ func (g *gate) admitLocked(now time.Time) {
 			g.queue.noteMissed(now, w)
 			g.decideLocked(now, w, ErrOverloaded)
 		case g.inFlight.Load() < g.limit.Load():
-			w.room = g.take(w.Keys)
+			w.room = g.Take(w.Keys)
 			g.decideLocked(now, w, nil)
 		default:
 			return
@@ -190,7 +190,7 @@ func (g *gate) admitLocked(now time.Time) {
 	}
 }
 
-func (g *gate) decideLocked(now time.Time, w *waiter, err error) {
+func (g *Gate) decideLocked(now time.Time, w *waiter, err error) {
 	if w.history != nil {
 		w.history.record(now, w.Work, g.queue.queued(w), errors.Is(err, ErrOverloaded))
 	}

@@ -192,15 +192,15 @@ func TestElectionRefusesNothing(t *testing.T) {
 
 func TestWaitInAStallIsNotCalledOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newSemaphore(1, nil)
-		held := g.take(1)
+		g := newFixedGate(1, nil)
+		held := g.Take(1)
 		if _, err := g.Wait(t.Context(), calls("app", time.Second)); !errors.Is(err, ErrStalled) {
 			t.Errorf("got %v", err)
 		}
 		held.Leave()
 		held.Leave()
-		if g.full() || g.load() != 0 || g.hasQueued() {
-			t.Errorf("the empty Semaphore has a load of %v", g.load())
+		if g.full() || g.Load() != 0 || g.hasQueued() {
+			t.Errorf("the empty Gate has a load of %v", g.Load())
 		}
 	})
 }
@@ -353,7 +353,7 @@ func TestRequestsTakeTurnsOnlyWhileTheSchedulerLags(t *testing.T) {
 func TestPollsArePacedOnlyDuringCongestion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNode(func() {})
-		n.polls = newRateLimiter(1, nil)
+		n.polls = newFixedGate(1, nil)
 		for _, want := range []time.Duration{0, 4 * pollRest} {
 			began := time.Now()
 			for range 5 {

@@ -27,7 +27,7 @@ func dialConfig(protocols ...string) *tls.Config {
 func TestStormOfHandshakesIsPacedAndLetsOtherClientsIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNode(func() {})
-		n.handshakes = newRateLimiter(1, nil)
+		n.handshakes = newFixedGate(1, nil)
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		var admitted atomic.Int32
@@ -89,7 +89,7 @@ func TestShortPausesDoNotSlowHandshakes(t *testing.T) {
 	for lag, want := range map[time.Duration]time.Duration{lagTolerated: handshakeRest, lagMax: handshakeRestMax} {
 		synctest.Test(t, func(t *testing.T) {
 			n, began := laggingNode(lag), time.Now()
-			n.handshakes = newRateLimiter(1, nil)
+			n.handshakes = newFixedGate(1, nil)
 			for range 2 {
 				client, server := net.Pipe()
 				go tls.Client(client, dialConfig()).Handshake()

@@ -11,11 +11,11 @@ type Node struct {
 	// can fill the other's.
 	commits, reads *StoreWindow
 	// Uploads admits the reading of large HTTP bodies.
-	Uploads *Semaphore
+	Uploads *Gate
 	// turns admits requests to the CPU.
-	turns *Semaphore
+	turns *Gate
 
-	sockets, handshakes, polls *rateLimiter
+	sockets, handshakes, polls *Gate
 
 	slowDown func()
 	lag      lagProbe
@@ -29,9 +29,9 @@ func NewNode(slowDown func()) *Node {
 	n := &Node{slowDown: slowDown}
 	h, processors := &n.history, runtime.GOMAXPROCS(0)
 	n.commits, n.reads = newStoreWindow(n), newStoreWindow(n)
-	n.Uploads, n.turns = newSemaphore(uploadsMax, h), newSemaphore(processors*turnCost, h)
-	n.handshakes, n.polls = newRateLimiter(processors, h), newRateLimiter(processors, h)
-	n.sockets = newRateLimiter(processors*socketTurns, h)
+	n.Uploads, n.turns = newFixedGate(uploadsMax, h), newFixedGate(processors*turnCost, h)
+	n.handshakes, n.polls = newFixedGate(processors, h), newFixedGate(processors, h)
+	n.sockets = newFixedGate(processors*socketTurns, h)
 	return n
 }
 

@@ -79,7 +79,7 @@ func TestRestsBetweenReadsAreBoundedAndRefuseNothing(t *testing.T) {
 func TestConnectionThatGetsNoTurnReadsAnyway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := laggingNode(lagMax)
-		n.sockets.take(1)
+		n.sockets.Take(1)
 		if took := readAll(n, 1); took != socketWaitMax {
 			t.Errorf("it waited for %v", took)
 		}
@@ -103,7 +103,7 @@ func TestBusyConnectionsOfOneUserAreReportedAndLetOthersPass(t *testing.T) {
 			if took := readAs("other"); took > 3*socketRest {
 				t.Errorf("another user waited for %v", took)
 			}
-			held := n.sockets.take(1) // The remaining connections get no turn.
+			held := n.sockets.Take(1) // The remaining connections get no turn.
 			time.Sleep(2*time.Second - socketWaitMax)
 			held.Leave()
 		}
@@ -121,7 +121,7 @@ func TestBusyConnectionsOfOneUserAreReportedAndLetOthersPass(t *testing.T) {
 func TestConnectionWithoutALoginWaitsAsTheAnonymousUser(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := laggingNode(lagMax)
-		n.sockets.take(1)
+		n.sockets.Take(1)
 		go (&socket{node: n}).Wait()
 		time.Sleep(socketWaitMax / 2)
 		n.sockets.mu.Lock()

@@ -11,9 +11,9 @@ import (
 // StoreWindow limits the keys for which a node waits on its stores. The stores do not report their load,
 // so storeLimit adapts the window to the measured delay.
 type StoreWindow struct {
-	gate
+	Gate
 	// spare is further room for the flows that have no queue.
-	spare *Semaphore
+	spare *Gate
 	node  *Node
 
 	ruleMu  sync.Mutex // guards the fields below; it is taken before gate.mu
@@ -26,27 +26,18 @@ type StoreWindow struct {
 }
 
 func newStoreWindow(n *Node) *StoreWindow {
-	w := &StoreWindow{spare: newSemaphore(spareKeys, &n.history), node: n, rule: storeLimit{limit: storeInitial}}
+	w := &StoreWindow{spare: newFixedGate(spareKeys, &n.history), node: n, rule: storeLimit{limit: storeInitial}}
 	w.history, w.review = &n.history, w.widen
 	w.limit.Store(storeInitial)
 	return w
 }
 
-// Load returns the keys in flight as a share of the limit.
-func (w *StoreWindow) Load() float64 { return w.load() }
-
-// Take occupies room even if the window is full.
-func (w *StoreWindow) Take(keys int) Room { return w.take(keys) }
-
-// TryTake occupies room unless the window is full.
-func (w *StoreWindow) TryTake(keys int) (_ Room, ok bool) { return w.tryTake(keys) }
-
-// Wait is like Semaphore.Wait.
+// Wait is like Gate.Wait.
 func (w *StoreWindow) Wait(ctx context.Context, work Work) (Room, error) {
 	if room, ok := w.takeSpare(work); ok {
 		return room, nil
 	}
-	return w.wait(ctx, work)
+	return w.Gate.Wait(ctx, work)
 }
 
 // takeSpare lets small work pass the queue of other flows. Being first in the queue is not enough: it
@@ -60,7 +51,7 @@ func (w *StoreWindow) takeSpare(work Work) (_ Room, ok bool) {
 	if w.queue.holds(work.Flow) {
 		return Room{}, false
 	}
-	return w.spare.tryTake(work.Keys)
+	return w.spare.TryTake(work.Keys)
 }
 
 // widen runs while work waits for room.
