@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -28,7 +29,7 @@ func (twoSets) Partition(key string) string {
 
 func (c twoSets) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
 	delay := c.delay[c.Partition(key)]
-	pause(ctx, min(delay, callBudget))
+	notify.Pause(ctx, min(delay, callBudget))
 	if delay > callBudget || ctx.Err() != nil {
 		return 0, errDown
 	}
@@ -95,7 +96,7 @@ func (c oneSurvives) Partition(key string) string {
 
 func (c oneSurvives) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
 	if path.Base(key) != c.index {
-		pause(ctx, callBudget)
+		notify.Pause(ctx, callBudget)
 		return 0, errDown
 	}
 	return c.cluster.Alloc(ctx, key, n)

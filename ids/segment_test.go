@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 func segments(t testing.TB, c Counter) *Segments {
@@ -51,7 +53,7 @@ func TestSegmentSizeAdaptsToRequestRate(t *testing.T) {
 type slow struct{ *cluster }
 
 func (s slow) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
-	pause(ctx, time.Second)
+	notify.Pause(ctx, time.Second)
 	return s.cluster.Alloc(ctx, key, n)
 }
 

@@ -25,9 +25,8 @@ type forward struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 
-	mu     sync.Mutex
-	closed bool
-	c      *client.Client
+	mu sync.Mutex
+	c  *client.Client
 	// closing counts the earlier clients that still wait for their calls.
 	closing sync.WaitGroup
 }
@@ -41,7 +40,7 @@ func newForward(as rpc.Dialer, servers []string, cluster string, log *zap.Logger
 func (f *forward) client(ctx context.Context) (*client.Client, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.closed {
+	if f.ctx.Err() != nil {
 		return nil, status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node is stopping")
 	}
 	id := f.as.Cluster.ClusterID()
@@ -77,7 +76,6 @@ func (f *forward) close() {
 	defer f.closing.Wait()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.closed = true
 	if f.c != nil {
 		_ = f.c.Close()
 		f.c = nil

@@ -27,7 +27,7 @@ type Guard struct {
 
 	mu      sync.Mutex
 	holds   map[*hold]struct{}
-	changed chan struct{}
+	changed *notify.Signal
 }
 
 type userIndex struct {
@@ -55,7 +55,7 @@ type member struct {
 
 // NewGuard returns a Guard that has no user list yet.
 func NewGuard() *Guard {
-	g := &Guard{holds: map[*hold]struct{}{}, changed: make(chan struct{})}
+	g := &Guard{holds: map[*hold]struct{}{}, changed: notify.NewSignal()}
 	g.index.Store(&userIndex{})
 	return g
 }
@@ -72,11 +72,7 @@ func (g *Guard) NextVersion() uint64 {
 }
 
 // Changed returns a channel that is closed the next time the user list is replaced.
-func (g *Guard) Changed() <-chan struct{} {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.changed
-}
+func (g *Guard) Changed() <-chan struct{} { return g.changed.Wait() }
 
 // Key returns the shared token with which this node authenticates to other nodes. It is "" while
 // there are no users.
@@ -157,8 +153,7 @@ func (g *Guard) replace(u Users, from source) {
 		}
 	}
 	g.index.Store(k)
-	close(g.changed)
-	g.changed = make(chan struct{})
+	g.changed.Give()
 	for h := range g.holds {
 		if err := h.allowed(); err != nil {
 			h.end(err)

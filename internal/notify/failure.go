@@ -1,33 +1,24 @@
 package notify
 
-import "sync"
+import "context"
 
 // Failure holds an error that can be set only once.
 type Failure struct {
-	mu  sync.Mutex
-	err error
-	c   chan struct{}
+	ctx context.Context
+	set context.CancelCauseFunc
 }
 
 // NewFailure returns a Failure that is not set.
-func NewFailure() *Failure { return &Failure{c: make(chan struct{})} }
-
-// Set records err, unless an error is already set.
-func (f *Failure) Set(err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.err == nil {
-		f.err = err
-		close(f.c)
-	}
+func NewFailure() *Failure {
+	ctx, set := context.WithCancelCause(context.Background())
+	return &Failure{ctx, set}
 }
+
+// Set records err, which must not be nil, unless an error is already set.
+func (f *Failure) Set(err error) { f.set(err) }
 
 // Err returns the recorded error, or nil.
-func (f *Failure) Err() error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.err
-}
+func (f *Failure) Err() error { return context.Cause(f.ctx) }
 
 // Done returns a channel that is closed when Set records an error.
-func (f *Failure) Done() <-chan struct{} { return f.c }
+func (f *Failure) Done() <-chan struct{} { return f.ctx.Done() }

@@ -52,11 +52,6 @@ func (g *InFlight) Close(ctx context.Context) bool {
 	case <-g.idle:
 		return true
 	case <-ctx.Done():
-	}
-	select {
-	case <-g.idle: // succeed if all calls have finished, even though ctx has ended
-		return true
-	default:
-		return false
+		return Closed(g.idle) // succeed if all calls have finished, even though ctx has ended
 	}
 }

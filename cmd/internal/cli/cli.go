@@ -126,24 +126,17 @@ func Signals(parent context.Context) (first, second context.Context, release fun
 	signal.Notify(c, syscall.SIGINT, syscall.SIGTERM)
 	first, stop := context.WithCancel(parent)
 	second, force := context.WithCancelCause(context.WithoutCancel(parent))
-	done := make(chan struct{})
 	go func() {
-		for n := 0; ; n++ {
-			select {
-			case <-c:
-				if n == 0 {
-					stop()
-				} else {
-					force(ErrForced)
-				}
-			case <-done:
-				return
-			}
+		if _, signaled := <-c; signaled {
+			stop()
+		}
+		if _, signaled := <-c; signaled {
+			force(ErrForced)
 		}
 	}()
 	return first, second, func() {
 		signal.Stop(c)
-		close(done)
+		close(c)
 		stop()
 		force(nil)
 	}

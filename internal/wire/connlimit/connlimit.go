@@ -205,7 +205,7 @@ func (g *Guest) AddDescriptor() {
 	g.keepReserve()
 }
 
-// Leave unregisters the connection.
+// Leave unregisters the connection. Further calls do nothing.
 func (g *Guest) Leave() {
 	g.crowd.mu.Lock()
 	defer g.crowd.mu.Unlock()

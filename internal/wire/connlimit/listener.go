@@ -3,7 +3,6 @@ package connlimit
 import (
 	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 	"net"
-	"sync"
 )
 
 // Listener wraps ln so that accepted connections are registered in the Crowd. Use GuestOf to get a
@@ -26,7 +25,6 @@ func (l *listener) Accept() (net.Conn, error) {
 type conn struct {
 	net.Conn
 	guest *Guest
-	once  sync.Once
 }
 
 // GuestOf returns the Guest of a connection that a Listener accepted, even if it is wrapped in TLS.
@@ -39,7 +37,7 @@ func GuestOf(c net.Conn) *Guest {
 }
 
 func (c *conn) Close() error {
-	c.once.Do(c.guest.Leave)
+	c.guest.Leave()
 	return c.Conn.Close()
 }
 

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -26,9 +27,7 @@ type block struct {
 	// holder keeps the block's first port open, so that no other process takes the block.
 	holder net.Listener
 	first  int
-
-	mu   sync.Mutex
-	used int
+	used   atomic.Int64
 }
 
 var ownBlock = sync.OnceValues(takeBlock)
@@ -51,12 +50,7 @@ func takeBlock() (*block, error) {
 
 // next returns the block's ports in rotation, so that two nodes that have not started yet never get
 // the same port.
-func (b *block) next() int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.used++
-	return b.first + 1 + b.used%(blockPorts-1)
-}
+func (b *block) next() int { return b.first + 1 + int(b.used.Add(1)%(blockPorts-1)) }
 
 // bind reports whether a listener could take an IPv4 address. It does not listen there itself, because a child
 // that is forked meanwhile would keep the port in use until it executes its program.
