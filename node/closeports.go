@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 	"errors"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -28,15 +28,6 @@ func closePorts(ctx context.Context, stops ...func(context.Context) error) error
 	}
 	ctx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
-	errs := make([]error, len(stops))
-	var ports sync.WaitGroup
-	for i, stop := range stops {
-		ports.Go(func() {
-			if err := stop(ctx); !errors.Is(err, context.DeadlineExceeded) {
-				errs[i] = err
-			}
-		})
-	}
-	ports.Wait()
-	return errors.Join(errs...)
+	errs := notify.Parallel(stops, func(stop func(context.Context) error) error { return stop(ctx) })
+	return errors.Join(slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, context.DeadlineExceeded) })...)
 }

@@ -104,13 +104,7 @@ func (a *admission) survey(ctx context.Context, also string) []*seqpb.FoundingRe
 	if also != "" && !slices.Contains(addrs, also) {
 		addrs = append(slices.Clip(addrs), also)
 	}
-	replies := make([]*seqpb.FoundingReply, len(addrs))
-	var wg sync.WaitGroup
-	for i, addr := range addrs {
-		wg.Go(func() { replies[i] = a.callStore(ctx, addr) })
-	}
-	wg.Wait()
-	return replies
+	return notify.Parallel(addrs, func(addr string) *seqpb.FoundingReply { return a.callStore(ctx, addr) })
 }
 
 func (a *admission) callStore(ctx context.Context, addr string) *seqpb.FoundingReply {
@@ -118,12 +112,7 @@ func (a *admission) callStore(ctx context.Context, addr string) *seqpb.FoundingR
 	timeouts, _ := stored.(int)
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout<<min(timeouts, surveyDoublings))
 	defer cancel()
-	conn, err := a.dialer.Store(addr)
-	if err != nil {
-		return nil
-	}
-	defer conn.Close()
-	reply, err := conn.Founding(ctx, &seqpb.FoundingRequest{})
+	reply, err := rpc.Ask(ctx, a.dialer.Store, addr, (*rpc.StoreConn).Founding, &seqpb.FoundingRequest{})
 	if err != nil {
 		if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) {
 			a.timeouts.Store(addr, timeouts+1)

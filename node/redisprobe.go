@@ -70,17 +70,14 @@ func (p *redisProber) round(ctx context.Context, addrs []string) {
 	if len(addrs) < 2 { // There is no choice to make.
 		addrs = nil
 	}
-	failed := make([]bool, len(addrs))
-	var probes sync.WaitGroup
-	for i, addr := range addrs {
-		probes.Go(func() {
-			conn, err := tcp.DialContext(ctx, "tcp", addr)
-			if failed[i] = err != nil; err == nil {
-				conn.Close()
-			}
-		})
-	}
-	probes.Wait()
+	failed := notify.Parallel(addrs, func(addr string) bool {
+		conn, err := tcp.DialContext(ctx, "tcp", addr)
+		if err == nil {
+			conn.Close()
+		}
+		return err != nil
+	})
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	next := make(map[string]port, len(addrs))

@@ -122,12 +122,7 @@ func (g relayPolicy) askStores(target string) (kind portKind) {
 }
 
 func (g relayPolicy) routesOf(ctx context.Context, store string) (*seqpb.RouteTable, error) {
-	conn, err := g.dialer.Seq(store)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	return conn.GetRoutes(ctx, &seqpb.RoutesRequest{Cluster: g.cfg.Cluster})
+	return rpc.Ask(ctx, g.dialer.Seq, store, (*rpc.SeqConn).GetRoutes, &seqpb.RoutesRequest{Cluster: g.cfg.Cluster})
 }
 
 func (g relayPolicy) askStore(ctx context.Context, store, target string) (kind portKind) {

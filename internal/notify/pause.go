@@ -59,3 +59,14 @@ func Background(parent context.Context, work ...func(context.Context)) (stop fun
 		running.Wait()
 	}
 }
+
+// Parallel calls f for all items at once, and returns the results in the order of the items.
+func Parallel[T, R any](items []T, f func(T) R) []R {
+	results := make([]R, len(items))
+	var running sync.WaitGroup
+	for i, item := range items {
+		running.Go(func() { results[i] = f(item) })
+	}
+	running.Wait()
+	return results
+}

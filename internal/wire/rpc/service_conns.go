@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"io"
 	"sync"
 
 	kitex "github.com/cloudwego/kitex/client"
@@ -177,12 +178,17 @@ func (d Dialer) Admin(addr string) (*AdminConn, error) {
 
 // Status asks the node at addr for its status, on a connection that it closes afterwards.
 func (d Dialer) Status(ctx context.Context, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
-	conn, err := d.Admin(addr)
+	return Ask(ctx, d.Admin, addr, (*AdminConn).Status, q)
+}
+
+// Ask makes one unary call to the node at addr, on a connection that it closes afterwards.
+func Ask[C io.Closer, Q, R any](ctx context.Context, dial func(addr string) (C, error), addr string, call func(C, context.Context, Q) (*R, error), q Q) (*R, error) {
+	conn, err := dial(addr)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	return conn.Status(ctx, q)
+	return call(conn, ctx, q)
 }
 
 // Backup streams the Set's state.

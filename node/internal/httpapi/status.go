@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/health"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -106,21 +107,13 @@ func (a *API) collectStatus(ctx context.Context) (*answers.Console, health.Range
 
 // collectSets queries the given Sets concurrently, and returns their status in the same order.
 func (a *API) collectSets(ctx context.Context, all []*router.SetRoutes) []answers.ConsoleSet {
-	found := make([]answers.ConsoleSet, len(all))
-	var asked sync.WaitGroup
-	for i, routes := range all {
-		asked.Go(func() { found[i] = a.collectSetStatus(ctx, routes) })
-	}
-	asked.Wait()
-	return found
-}
-
-func (a *API) collectSetStatus(ctx context.Context, routes *router.SetRoutes) answers.ConsoleSet {
-	said, _ := health.Gather(ctx, routes.Name, routes.Stores, a.askStore)
-	if said.SetStatus == nil {
-		said.SetStatus = health.FromRoutes(routes)
-	}
-	return answers.ConsoleSetOf(said)
+	return notify.Parallel(all, func(routes *router.SetRoutes) answers.ConsoleSet {
+		said, _ := health.Gather(ctx, routes.Name, routes.Stores, a.askStore)
+		if said.SetStatus == nil {
+			said.SetStatus = health.FromRoutes(routes)
+		}
+		return answers.ConsoleSetOf(said)
+	})
 }
 
 func (a *API) askStatus(ctx context.Context, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/health"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -33,12 +34,7 @@ func (a *API) busiest(w http.ResponseWriter, r *http.Request) error {
 func (a *API) askTop(ctx context.Context, addr string) (*seqpb.TopReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	conn, err := a.cfg.Dialer.Admin(addr)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	return conn.Top(ctx, &seqpb.TopRequest{})
+	return rpc.Ask(ctx, a.cfg.Dialer.Admin, addr, (*rpc.AdminConn).Top, &seqpb.TopRequest{})
 }
 
 // isConsoleLookup reports whether a request is one of the console's own reads. The header counts only with

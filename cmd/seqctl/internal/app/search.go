@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -172,12 +173,7 @@ func expired(ctx context.Context) bool {
 
 // servesRoutes is the probe for the SDK, which needs only a route table from its first node.
 func (a *App) servesRoutes(ctx context.Context, addr string) bool {
-	conn, err := a.Dialer.Seq(addr)
-	if err != nil {
-		return false
-	}
-	defer conn.Close()
-	_, err = conn.GetRoutes(ctx, &seqpb.RoutesRequest{})
+	_, err := rpc.Ask(ctx, a.Dialer.Seq, addr, (*rpc.SeqConn).GetRoutes, &seqpb.RoutesRequest{})
 	return err == nil || isDenied(err)
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -165,12 +164,7 @@ func awaitSpace(ctx context.Context, a *app.App, space terms.Space) error {
 			addrs = append(addrs, n.Addr)
 		}
 	}
-	lagging := make([]bool, len(addrs))
-	var polls sync.WaitGroup
-	for i, addr := range addrs {
-		polls.Go(func() { lagging[i] = lacksSpace(ctx, a, addr, space) })
-	}
-	polls.Wait()
+	lagging := notify.Parallel(addrs, func(addr string) bool { return lacksSpace(ctx, a, addr, space) })
 	// Fail only if a node in --server lacks the new space. Other nodes may be partitioned, and the
 	// SDK retries calls to them anyway.
 	if i := slices.Index(lagging[:len(a.Servers)], true); i >= 0 {
