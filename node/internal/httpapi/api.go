@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net/http"
 	"strings"
 	"time"
@@ -18,17 +17,15 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/traffic"
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/internal/httpd"
-	"github.com/seqsvr/seqsvr/node/internal/remote"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // Config configures an API.
 type Config struct {
-	// Pipeline serves the operations on keys. If it is nil, they all go through the SDK client.
+	// Pipeline serves the operations on keys.
 	Pipeline *dispatch.Pipeline
 	// Guard authorizes callers. If it is nil, everything is allowed.
 	Guard *access.Guard
@@ -38,18 +35,14 @@ type Config struct {
 	Client func(context.Context) (*client.Client, error)
 	// Ids generates and parses IDs, such as snowflakes and UUIDs.
 	Ids seqpb.Ids
-	// HTTPAddr is the advertised HTTP address. Its host name is accepted in the Host header.
-	HTTPAddr string
-	// AllowedHosts lists more names to accept in the Host header. The names in Certs, if it is not
-	// nil, are accepted too.
-	AllowedHosts []string
-	Certs        *certs.Own
+	// Hosts lists the names that are accepted in the Host header.
+	Hosts httpd.Hosts
 	// Dialer connects to other nodes for admin calls. Its Cluster field also gives the ID that
 	// requests are checked against.
 	Dialer rpc.Dialer
-	// Provisional, if set, reports whether a client must not bind itself to this node's cluster yet.
+	// Provisional reports whether a client must not bind itself to this node's cluster yet.
 	Provisional func() bool
-	// Routes, if set, is published to clients.
+	// Routes is published to clients.
 	Routes *RouteSource
 	// Faults, if set, lets the console kill nodes, and makes the console open on its demo view.
 	Faults Faults
@@ -111,9 +104,6 @@ func (a *API) routes() []route {
 
 // New returns an API with all routes registered.
 func New(cfg Config) *API {
-	if cfg.Pipeline == nil {
-		cfg.Pipeline = dispatch.New(dispatch.Config{Remote: remote.SDK(cfg.Client), Guard: cfg.Guard, MaxCount: math.MaxUint32, MaxWait: callTimeout})
-	}
 	a := &API{cfg: cfg, mux: http.NewServeMux()}
 	for _, r := range a.routes() {
 		a.handle(r.method+" "+r.path, func(w http.ResponseWriter, q *http.Request) {
@@ -149,7 +139,7 @@ func (a *API) handle(pattern string, serve http.HandlerFunc) {
 }
 
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if p := checkOrigin(r, httpd.Hosts{Advertised: a.cfg.HTTPAddr, Allowed: a.cfg.AllowedHosts, Certs: a.cfg.Certs}); p != nil {
+	if p := checkOrigin(r, a.cfg.Hosts); p != nil {
 		writeProblem(w, p)
 		return
 	}

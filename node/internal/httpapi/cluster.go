@@ -14,7 +14,7 @@ const clusterHeader = "Seqsvr-Cluster-Id"
 // one's. It runs before authorization, because the other cluster's token is not valid here, and the
 // caller should try its next address instead of giving up.
 func (a *API) checkCluster(w http.ResponseWriter, r *http.Request) *problem {
-	own := a.clusterID()
+	own := a.cfg.Dialer.Cluster.ClusterID()
 	if !a.bindsTooEarly(r) {
 		a.nameCluster(w)
 	}
@@ -35,15 +35,8 @@ func (a *API) checkCluster(w http.ResponseWriter, r *http.Request) *problem {
 	}
 }
 
-func (a *API) clusterID() string {
-	if a.cfg.Dialer.Cluster == nil {
-		return ""
-	}
-	return a.cfg.Dialer.Cluster.ClusterID()
-}
-
 func (a *API) nameCluster(w http.ResponseWriter) {
-	if own := a.clusterID(); own != "" {
+	if own := a.cfg.Dialer.Cluster.ClusterID(); own != "" {
 		w.Header().Set(clusterHeader, own)
 	}
 }
@@ -52,5 +45,5 @@ func (a *API) nameCluster(w http.ResponseWriter) {
 // cluster of its first response with status 200, which a closed Set gives too, for routes or for a list of keys that
 // have all failed. A client of another cluster would also count the name as a vote for leaving that cluster.
 func (a *API) bindsTooEarly(r *http.Request) bool {
-	return r.Header.Get(clusterHeader) == "" && a.cfg.Provisional != nil && a.cfg.Provisional()
+	return r.Header.Get(clusterHeader) == "" && a.cfg.Provisional()
 }

@@ -11,7 +11,9 @@ import (
 )
 
 func TestCrossOriginAndForeignHostRequestsAreRejected(t *testing.T) {
-	api := httpapi.New(httpapi.Config{HTTPAddr: "seq1.example.com:7180"})
+	cfg := configWith(nil)
+	cfg.Hosts.Advertised = "seq1.example.com:7180"
+	api := httpapi.New(cfg)
 	for _, c := range []struct {
 		name, method, host, origin, site string
 		refused                          bool
@@ -47,7 +49,7 @@ func TestCrossOriginAndForeignHostRequestsAreRejected(t *testing.T) {
 
 // Framing the console would allow clickjacking.
 func TestConsoleCannotBeFramed(t *testing.T) {
-	api := httpapi.New(httpapi.Config{})
+	api := httpapi.New(configWith(nil))
 	for _, path := range append([]string{"/", "/console/", "/console/nothing", "/v1/nothing", "/openapi.json"}, httpapi.ConsoleFiles()...) {
 		w := httptest.NewRecorder()
 		api.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://127.0.0.1"+path, nil))
@@ -58,7 +60,7 @@ func TestConsoleCannotBeFramed(t *testing.T) {
 }
 
 func TestConsoleLoadsNoExternalResources(t *testing.T) {
-	api := httpapi.New(httpapi.Config{})
+	api := httpapi.New(configWith(nil))
 	size := 0
 	for _, path := range append([]string{"/"}, httpapi.ConsoleFiles()...) {
 		w := httptest.NewRecorder()

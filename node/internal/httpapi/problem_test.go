@@ -1,7 +1,6 @@
 package httpapi_test
 
 import (
-	"context"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
@@ -18,7 +17,7 @@ func TestAllocResponseReportsUncertainOutcomeAndSkippedNumbers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := clienttest.Start(t, 1)
 		sdk := cluster.Client(t)
-		api := httpapi.New(httpapi.Config{Client: func(context.Context) (*client.Client, error) { return sdk, nil }})
+		api := httpapi.New(configWith(sdk))
 		post := func(body string) (int, map[string]any) {
 			w := httptest.NewRecorder()
 			api.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "http://127.0.0.1/v1/alloc", strings.NewReader(body)))

@@ -124,9 +124,6 @@ var errRestored = errors.New("the cluster has been restored since the stream beg
 // restoreClock returns a function that gives the value of restoredHeader. A node's own routes cover only its Set. The
 // keys of other Sets are watched through its SDK client, which therefore knows their restores.
 func (a *API) restoreClock(ctx context.Context) func() int64 {
-	if a.cfg.Routes == nil {
-		return func() int64 { return 0 }
-	}
 	var forwarder *client.Client
 	return func() int64 {
 		own := a.cfg.Routes.Hub.Load()

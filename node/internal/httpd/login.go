@@ -35,12 +35,6 @@ func LoginOf(g *access.Guard, r *http.Request) *access.Login {
 // request.
 func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.ResponseWriter, *access.Login, error)) http.Handler {
 	rule := access.RuleOf(access.HTTP, route)
-	if g == nil {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			markAuthorized(r.Context(), "")
-			h.ServeHTTP(w, r)
-		})
-	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if rule.Role != access.Open {
 			g.Await(r.Context())
