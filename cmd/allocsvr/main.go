@@ -19,12 +19,8 @@ const stopMargin = 5 * time.Second
 
 func main() {
 	c := &config.AllocSvr{}
-	var stopTimeout time.Duration
-	server := daemon.Server("allocsvr", "Run one AllocSvr: it serves numbers from memory", example, c, &c.Log, &stopTimeout,
-		func(log *zap.Logger) (*daemon.Running, error) {
-			stopTimeout = c.StopTimeout + c.StopLinger + stopMargin
-			return start(c, log)
-		})
+	server := daemon.Server("allocsvr", "Run one AllocSvr: it serves numbers from memory", example, c, &c.Log,
+		func(log *zap.Logger) (*daemon.Running, error) { return start(c, log) })
 	cli.Main(daemon.Restartable(server, func() (string, error) {
 		_, err := c.Security.Open(c.Cluster, c.Node, zap.NewNop())
 		return arenaCompatibilityID(c), err
@@ -62,6 +58,7 @@ func start(c *config.AllocSvr, log *zap.Logger) (*daemon.Running, error) {
 	restarts.RequireVersion(n.ClusterVersion)
 	return &daemon.Running{
 		Ready: n.Ready, Failed: n.Failed(), Stop: n.Stop, Restarts: restarts, Yield: n.Yield, Listeners: lns,
-		ReadyLine: fmt.Sprintf("node=%s listen=%s redis=%s http=%s", c.Node, cfg.Addr, cfg.RedisAddr, cfg.HTTPAddr),
+		StopTimeout: c.StopTimeout + c.StopLinger + stopMargin,
+		ReadyLine:   fmt.Sprintf("node=%s listen=%s redis=%s http=%s", c.Node, cfg.Addr, cfg.RedisAddr, cfg.HTTPAddr),
 	}, nil
 }

@@ -35,12 +35,8 @@ func runCommand() *cobra.Command {
 }
 
 func nodeCommand(name, short, example string, settings daemon.Settings, c *config.Combined) *cobra.Command {
-	var stopTimeout time.Duration
-	cmd := daemon.Server(name, short, example, settings, &c.Alloc.Log, &stopTimeout,
-		func(log *zap.Logger) (*daemon.Running, error) {
-			stopTimeout = c.Alloc.StopTimeout + c.Alloc.StopLinger + storeStopTimeout
-			return startNode(c, log)
-		})
+	cmd := daemon.Server(name, short, example, settings, &c.Alloc.Log,
+		func(log *zap.Logger) (*daemon.Running, error) { return startNode(c, log) })
 	cmd.Use = name + " {--config FILE | --data DIR}"
 	return withConfigVariable(cmd)
 }
@@ -67,7 +63,7 @@ func startNode(c *config.Combined, log *zap.Logger) (*daemon.Running, error) {
 		return nil, err
 	}
 	return &daemon.Running{
-		Ready: n.Ready, Failed: n.Failed(), Stop: n.Stop,
+		Ready: n.Ready, Failed: n.Failed(), Stop: n.Stop, StopTimeout: a.StopTimeout + a.StopLinger + storeStopTimeout,
 		ReadyLine: fmt.Sprintf("listen=%s redis=%s http=%s", a.RPCAdvertise, a.RedisAdvertise, a.HTTPAdvertise),
 	}, nil
 }

@@ -29,7 +29,7 @@ func main() {
 }
 
 func storeCommand(short string, settings daemon.Settings, c *config.StoreSvr) *cobra.Command {
-	return daemon.Server("storesvr", short, example, settings, &c.Log, &c.StopTimeout,
+	return daemon.Server("storesvr", short, example, settings, &c.Log,
 		func(log *zap.Logger) (*daemon.Running, error) { return start(c, log) })
 }
 
@@ -47,7 +47,7 @@ func start(c *config.StoreSvr, log *zap.Logger) (*daemon.Running, error) {
 		return nil, err
 	}
 	return &daemon.Running{
-		Ready: n.Ready, Failed: n.Failed(), Stop: n.Shutdown,
+		Ready: n.Ready, Failed: n.Failed(), Stop: n.Shutdown, StopTimeout: c.StopTimeout,
 		ReadyLine: fmt.Sprintf("node=%s rpc=%s raft=%s http=%s", c.Node, c.RPCAdvertise, c.RaftAdvertise, httpAddr),
 	}, nil
 }

@@ -50,6 +50,8 @@ type Running struct {
 	Failed <-chan error
 	// Stop shuts the server down gracefully, and gives up when ctx ends.
 	Stop func(context.Context) error
+	// StopTimeout is how long Stop may go on without progress.
+	StopTimeout time.Duration
 	// Restarts is nil unless the server can restart itself with exec. Before the exec, Yield is
 	// called to stop the server without discarding its shared memory. The sockets in Listeners stay
 	// open.
@@ -60,8 +62,7 @@ type Running struct {
 
 // Server returns the root command of a server binary. The command loads the configuration, starts
 // the server, prints "ready", and stops the server on a signal. A second signal exits immediately.
-// The stopTimeout pointer is not read until shutdown.
-func Server(name, short, example string, s Settings, log *config.Log, stopTimeout *time.Duration, start func(*zap.Logger) (*Running, error)) *cobra.Command {
+func Server(name, short, example string, s Settings, log *config.Log, start func(*zap.Logger) (*Running, error)) *cobra.Command {
 	var file string
 	var checkOnly bool
 	c := &cobra.Command{
@@ -106,7 +107,7 @@ which overrides the file. SIGTERM stops gracefully; a second one exits at once. 
 				return err
 			}
 		}
-		err = serve(c, l, stopTimeout, start)
+		err = serve(c, l, start)
 		if errors.Is(err, node.ErrRefused) || errors.Is(err, node.ErrNoData) {
 			return cli.Usage(err) // exit with status 2, so that systemd does not restart the node
 		}
@@ -142,7 +143,7 @@ const ballastBytes = 32 << 20
 // diskFullRetryInterval is the wait between attempts to start while the disk is full.
 const diskFullRetryInterval = time.Second
 
-func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start func(*zap.Logger) (*Running, error)) error {
+func serve(c *cobra.Command, log *zap.Logger, start func(*zap.Logger) (*Running, error)) error {
 	first, second, release := cli.Signals(c.Context())
 	defer release()
 	// Ignore SIGHUP. It means that a terminal closed or that an operator expects a configuration
@@ -166,7 +167,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 		})
 		endReports()
 		if restarts {
-			return restartInPlace(first, second, log, r, releases, *stopTimeout)
+			return restartInPlace(first, second, log, r, releases)
 		}
 		if failure != nil {
 			log.Error("stopping after a fatal error", zap.Error(failure))
@@ -174,7 +175,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 			log.Info("stopping")
 			notifySystemd(log, "STOPPING=1\nSTATUS=stopping")
 		}
-		err := stop(second, log, r, *stopTimeout)
+		err := stop(second, log, r)
 		if !errors.Is(failure, syscall.ENOSPC) || second.Err() != nil {
 			return errors.Join(failure, err)
 		}
@@ -207,9 +208,9 @@ func startWhenDiskHasSpace(ctx context.Context, log *zap.Logger, full error, sta
 // stopGrace is the extra time allowed for cleanup after the shutdown timeout has expired.
 const stopGrace = 10 * time.Second
 
-// stop gives up once the server has released no section for the given time.
-func stop(second context.Context, log *zap.Logger, r *Running, timeout time.Duration) error {
-	ctx, cancel := notify.WithWatchdog(second, timeout)
+// stop gives up once the server has released no section for its StopTimeout.
+func stop(second context.Context, log *zap.Logger, r *Running) error {
+	ctx, cancel := notify.WithWatchdog(second, r.StopTimeout)
 	defer cancel()
 	go extendStopTimeout(ctx, log)
 	stopped := make(chan error, 1)
@@ -226,7 +227,7 @@ func stop(second context.Context, log *zap.Logger, r *Running, timeout time.Dura
 		case <-expired:
 			expired, overdue = nil, time.After(stopGrace)
 		case <-overdue:
-			return fmt.Errorf("graceful shutdown failed: timed out after %v without progress: other nodes take over when its lease expires", timeout+stopGrace)
+			return fmt.Errorf("graceful shutdown failed: timed out after %v without progress: other nodes take over when its lease expires", r.StopTimeout+stopGrace)
 		case <-second.Done():
 			return fmt.Errorf("stopped at once: %w: other nodes take over when its lease expires", cli.ErrForced)
 		}

@@ -45,10 +45,9 @@ type fakeServer struct {
 }
 
 func runServer(ctx context.Context, f *fakeServer, ready io.Writer, args ...string) (int, string) {
-	timeout := 5 * time.Second
-	c := Server("srv", "A server", "", &settings{}, &config.Log{Level: "fatal", Format: "console"}, &timeout, func(*zap.Logger) (*Running, error) {
+	c := Server("srv", "A server", "", &settings{}, &config.Log{Level: "fatal", Format: "console"}, func(*zap.Logger) (*Running, error) {
 		return &Running{
-			Ready: func() error { return nil }, ReadyLine: "node=n1", Failed: f.failed,
+			Ready: func() error { return nil }, ReadyLine: "node=n1", Failed: f.failed, StopTimeout: 5 * time.Second,
 			Stop: func(ctx context.Context) error {
 				if f.stuck {
 					<-ctx.Done()
@@ -122,13 +121,12 @@ func runOnFullDisk(t *testing.T, runs int) {
 			} else {
 				failed <- errors.New("another end")
 			}
-			return &Running{Ready: func() error { return nil }, Failed: failed, Stop: func(context.Context) error { return nil }}, nil
+			return &Running{Ready: func() error { return nil }, Failed: failed, StopTimeout: time.Second, Stop: func(context.Context) error { return nil }}, nil
 		}
 		c := &cobra.Command{}
 		c.SetContext(t.Context())
 		c.SetOut(io.Discard)
-		timeout := time.Second
-		if err := serve(c, zap.NewNop(), &timeout, start); err == nil || err.Error() != "another end" {
+		if err := serve(c, zap.NewNop(), start); err == nil || err.Error() != "another end" {
 			t.Error(err)
 		}
 		if took := time.Since(began); took < time.Minute || took > 2*time.Minute {
@@ -157,7 +155,7 @@ func TestHungShutdownTimesOut(t *testing.T) {
 		hangs := make(chan struct{})
 		defer close(hangs)
 		began := time.Now()
-		err := stop(t.Context(), zap.NewNop(), &Running{Stop: func(context.Context) error { <-hangs; return nil }}, time.Minute)
+		err := stop(t.Context(), zap.NewNop(), &Running{Stop: func(context.Context) error { <-hangs; return nil }, StopTimeout: time.Minute})
 		if took := time.Since(began); err == nil || took < time.Minute || took > 2*time.Minute {
 			t.Errorf("%v after %v", err, took)
 		}
@@ -192,7 +190,7 @@ func TestStopGoesOnWhileItProgressesAndTellsSystemd(t *testing.T) {
 			go notify.FollowWatchdog(ctx, func() uint64 { return uint64(time.Since(start)) })
 			notify.Pause(ctx, 2*(timeout+stopGrace))
 			return ctx.Err()
-		}}, timeout)
+		}, StopTimeout: timeout})
 		testenv.Must(t, err)
 	})
 	message := make([]byte, 100)

@@ -142,13 +142,13 @@ func nextBinary() (string, error) { return exec.LookPath(os.Args[0]) }
 
 // restartInPlace stops the server and execs the next binary. It returns only if the restart fails
 // or is abandoned.
-func restartInPlace(first, second context.Context, log *zap.Logger, r *Running, releases bool, timeout time.Duration) error {
+func restartInPlace(first, second context.Context, log *zap.Logger, r *Running, releases bool) error {
 	log.Info("restarting in place", zap.Bool("hands_back", releases))
 	env := handOver(r.Listeners, log)
 	next, err := nextBinary()
 	if !releases {
 		r.Yield()
-	} else if failure := stop(second, log, r, timeout); failure != nil {
+	} else if failure := stop(second, log, r); failure != nil {
 		// The failed stop may have left counters in shared memory. The new binary may be unable to
 		// read them, so restart with the old binary.
 		next, err = self, failure
