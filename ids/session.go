@@ -3,6 +3,8 @@ package ids
 import (
 	"bytes"
 	"context"
+	"encoding/base32"
+	"encoding/binary"
 	"fmt"
 	"hash/fnv"
 	"strings"
@@ -22,23 +24,16 @@ const (
 	MaxConversationType = 1<<4 - 1
 )
 
-func sessionID(m moment, kind uint8, conversation uint32) SessionID {
+func sessionID(m moment, kind uint8, conversation uint32) (id SessionID) {
 	spin := uint64(m.worker<<8 | m.sequence)
-	high := uint64(m.tick)<<6 | spin>>6
-	low := uint32(spin&0x3F)<<26 | uint32(kind)<<22 | conversation
-	return SessionID{
-		byte(high >> 40), byte(high >> 32), byte(high >> 24), byte(high >> 16), byte(high >> 8), byte(high),
-		byte(low >> 24), byte(low >> 16), byte(low >> 8), byte(low),
-	}
+	binary.BigEndian.PutUint64(id[:], (uint64(m.tick)<<6|spin>>6)<<16)
+	binary.BigEndian.PutUint32(id[6:], uint32(spin&0x3F)<<26|uint32(kind)<<22|conversation)
+	return id
 }
 
-func (id SessionID) high() uint64 {
-	return uint64(id[0])<<40 | uint64(id[1])<<32 | uint64(id[2])<<24 | uint64(id[3])<<16 | uint64(id[4])<<8 | uint64(id[5])
-}
+func (id SessionID) high() uint64 { return binary.BigEndian.Uint64(id[:]) >> 16 }
 
-func (id SessionID) low() uint32 {
-	return uint32(id[6])<<24 | uint32(id[7])<<16 | uint32(id[8])<<8 | uint32(id[9])
-}
+func (id SessionID) low() uint32 { return binary.BigEndian.Uint32(id[6:]) }
 
 // Time returns the time at which the ID was generated.
 func (id SessionID) Time() time.Time { return time.UnixMilli(int64(id.high() >> 6)).UTC() }
@@ -63,17 +58,9 @@ func (id SessionID) Compare(other SessionID) int { return bytes.Compare(id[:], o
 
 // String returns the ID as 16 base-32 digits in groups of four, like BD8U-FCOJ-LDC5-L789.
 func (id SessionID) String() string {
-	text := make([]byte, 0, 19)
-	for group := range 4 {
-		if group > 0 {
-			text = append(text, '-')
-		}
-		at := group * 20
-		bits := uint32(id[at/8])<<16 | uint32(id[at/8+1])<<8 | uint32(id[at/8+2])
-		bits = bits >> (4 - at%8) & 0xFFFFF
-		text = append(text, digits[bits>>15], digits[bits>>10&31], digits[bits>>5&31], digits[bits&31])
-	}
-	return string(text)
+	var d [16]byte
+	base32.HexEncoding.Encode(d[:], id[:])
+	return string(d[:4]) + "-" + string(d[4:8]) + "-" + string(d[8:12]) + "-" + string(d[12:])
 }
 
 // MarshalText returns the same text as String, which JSON encoding also uses.

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -22,17 +23,13 @@ const backdate = time.Hour
 
 // NewAuthority creates a cluster's certificate authority.
 func NewAuthority(cluster string, valid time.Duration) (PEM, error) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return PEM{}, err
-	}
 	c := &x509.Certificate{
 		Subject:   pkix.Name{Organization: []string{scheme}, CommonName: cluster},
 		NotBefore: time.Now().Add(-backdate), NotAfter: time.Now().Add(valid),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
-	return sign(c, c, key, key)
+	return sign(c, c, nil)
 }
 
 // Authority is a certificate authority (CA) that signs node and user certificates.
@@ -90,15 +87,16 @@ func (a *Authority) sign(c *x509.Certificate) (PEM, error) {
 	if !ok {
 		return PEM{}, errors.New("the CA key was not created by seqctl certs init")
 	}
+	return sign(c, a.pair.Leaf, by)
+}
+
+// sign issues a certificate with a new key. If by is nil, that key signs it.
+func sign(c, parent *x509.Certificate, by *ecdsa.PrivateKey) (PEM, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return PEM{}, err
 	}
-	return sign(c, a.pair.Leaf, key, by)
-}
-
-func sign(c, parent *x509.Certificate, key, by *ecdsa.PrivateKey) (PEM, error) {
-	der, err := x509.CreateCertificate(rand.Reader, c, parent, &key.PublicKey, by)
+	der, err := x509.CreateCertificate(rand.Reader, c, parent, &key.PublicKey, cmp.Or(by, key))
 	if err != nil {
 		return PEM{}, err
 	}

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // address parses HOST:PORT. An empty host means all interfaces.
@@ -23,11 +25,8 @@ func address(s string) (host string, port int, err error) {
 }
 
 func wildcard(host string) bool {
-	if host == "" {
-		return true
-	}
-	ip, err := netip.ParseAddr(host)
-	return err == nil && ip.IsUnspecified()
+	ip, _ := netip.ParseAddr(host) // A name gives the zero Addr, which is no wildcard.
+	return host == "" || ip.IsUnspecified()
 }
 
 // advertised validates an address that other nodes and clients use to reach this node.
@@ -72,10 +71,8 @@ func name(s string) error {
 	if len(s) > 64 {
 		return fmt.Errorf("%d bytes: at most 64 are allowed", len(s))
 	}
-	for _, r := range s {
-		if !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '-' || r == '_' || r == '.') {
-			return fmt.Errorf("%q: only letters, digits, '-', '_' and '.' are allowed", s)
-		}
+	if !terms.IsLabel(s) {
+		return fmt.Errorf("%q: only letters, digits, '-', '_' and '.' are allowed", s)
 	}
 	return nil
 }

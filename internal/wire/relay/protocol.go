@@ -68,24 +68,18 @@ func writeMessage(w io.Writer, prefix string, message any) error {
 }
 
 func readMessage(r io.Reader, message any) error {
-	n, err := readHeader(r)
-	if err != nil {
+	var n uint16
+	if err := binary.Read(r, binary.BigEndian, &n); err != nil {
 		return err
 	}
 	if n > maxMessage {
-		return errTooLong(n)
+		return errTooLong(int(n))
 	}
 	body := make([]byte, n)
 	if _, err := io.ReadFull(r, body); err != nil {
 		return err
 	}
 	return json.Unmarshal(body, message)
-}
-
-func readHeader(r io.Reader) (int, error) {
-	var header [headerBytes]byte
-	_, err := io.ReadFull(r, header[:])
-	return int(binary.BigEndian.Uint16(header[:])), err
 }
 
 func errTooLong(n int) error {

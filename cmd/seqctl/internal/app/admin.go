@@ -188,8 +188,6 @@ func Explain(err error, how AdminCall) error {
 		return err
 	}
 	switch {
-	case e.Answered && e.Code == seqpb.Code_CODE_UNAUTHORIZED:
-		return fmt.Errorf("%s: %s", e.Text, loginRemedy)
 	case e.Answered && (e.Code == seqpb.Code_CODE_UNAVAILABLE || e.Code == seqpb.Code_CODE_NOT_READY):
 		return unavailableError{error: fmt.Errorf("the cluster is temporarily unavailable: %s: try again", e.Text)}
 	case e.Answered && e.Code != seqpb.Code_CODE_UNKNOWN_RESULT:

@@ -3,7 +3,6 @@ package operations
 import (
 	"cmp"
 	"context"
-	"encoding/pem"
 	"fmt"
 	"strings"
 	"uuid"
@@ -16,7 +15,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -74,19 +72,9 @@ func (s *cutoverStart) readCA() error {
 	if s.caFile == "" {
 		return nil
 	}
-	text, err := files.ReadSettings(s.caFile)
-	if err != nil {
-		return err
-	}
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type == "CERTIFICATE" {
-			s.at.CA += string(pem.EncodeToMemory(block))
-		}
-	}
-	if s.at.TLS = true; s.at.CA == "" {
-		return certs.NoCertificate(s.caFile)
-	}
-	return nil
+	all, err := certs.ReadAll(s.caFile)
+	s.at.TLS, s.at.CA = true, string(certs.Encode(all...))
+	return err
 }
 
 func (s *cutoverStart) run(a *app.App, c *cobra.Command) error {
