@@ -13,17 +13,7 @@ import (
 
 // Console is the cluster status that the HTTP API returns: the part of Status that the web console
 // shows, and a few fields that only the console needs.
-type Console struct {
-	Cluster      string        `json:"cluster"`
-	ClusterID    string        `json:"cluster_id"`
-	Sets         []ConsoleSet  `json:"sets"`
-	MapVersion   uint64        `json:"map_version"`
-	RouteVersion uint64        `json:"route_version"`
-	Moves        []ConsoleMove `json:"moves"`
-	// Problems are human-readable descriptions. Advice gives the impact and remedy of each.
-	Problems []string         `json:"problems"`
-	Advice   []health.Problem `json:"advice"`
-}
+type Console = clusterStatus[ConsoleSet, ConsoleMove]
 
 // ConsoleSet is one Set of the cluster.
 type ConsoleSet struct {

@@ -9,14 +9,16 @@ import (
 )
 
 // Status is the cluster status that seqctl prints.
-type Status struct {
+type Status = clusterStatus[Set, Move]
+
+type clusterStatus[S, M any] struct {
 	Cluster      string `json:"cluster"`
 	ClusterID    string `json:"cluster_id"`
-	Sets         []Set  `json:"sets"`
+	Sets         []S    `json:"sets"`
 	MapVersion   uint64 `json:"map_version"`
 	RouteVersion uint64 `json:"route_version"`
 	// Moves are the migrations in progress.
-	Moves []Move `json:"moves"`
+	Moves []M `json:"moves"`
 	// Problems are human-readable descriptions of what is wrong, most severe first.
 	Problems []string `json:"problems"`
 	// Advice lists the entries of Problems again, each with its impact and remedy.
@@ -163,23 +165,31 @@ func StatusOf(rep *seqpb.StatusReply, moves []Move) *Status {
 		j.RouteVersion = max(j.RouteVersion, s.RouteVersion)
 		j.Sets = append(j.Sets, set)
 	}
-	j.Problems, j.Advice = []string{}, problems(j.Sets, moves)
+	said, under := ReportsOf(j)
+	j.Problems, j.Advice = []string{}, health.Problems(said, under, time.Now())
 	for _, p := range j.Advice {
 		j.Problems = append(j.Problems, p.String())
 	}
 	return j
 }
 
-func problems(sets []Set, moves []Move) []health.Problem {
-	known := make([]health.Set, len(sets))
-	for i := range sets {
-		known[i] = sets[i].Said
+// report is a part of a status that was derived from a report of type T.
+type report[T any] interface{ said() T }
+
+func (s Set) said() health.Set                { return s.Said }
+func (s ConsoleSet) said() health.Set         { return s.Said }
+func (m Move) said() *seqpb.MoveStatus        { return m.Said }
+func (m ConsoleMove) said() *seqpb.MoveStatus { return m.Said }
+
+// ReportsOf returns the original reports of the Sets and migrations in a status.
+func ReportsOf[S report[health.Set], M report[*seqpb.MoveStatus]](j *clusterStatus[S, M]) (sets []health.Set, moves []*seqpb.MoveStatus) {
+	for i := range j.Sets {
+		sets = append(sets, j.Sets[i].said())
 	}
-	under := make([]*seqpb.MoveStatus, len(moves))
-	for i := range moves {
-		under[i] = moves[i].Said
+	for i := range j.Moves {
+		moves = append(moves, j.Moves[i].said())
 	}
-	return health.Problems(known, under, time.Now())
+	return sets, moves
 }
 
 // Backup is the state of a leader's automatic backups.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func (o *overview) assessHealth(s *answers.Console, missing health.RangesBySet) {
@@ -18,23 +17,12 @@ func (o *overview) assessHealth(s *answers.Console, missing health.RangesBySet) 
 		set := &s.Sets[i]
 		set.Served = o.served(set, now) && len(missing[set.Name]) == 0
 	}
-	known, moves := reportsOf(s)
+	known, moves := answers.ReportsOf(s)
 	s.Problems = []string{}
 	s.Advice = slices.Insert(health.Problems(known, moves, now), 0, health.MissingProblems(missing)...)
 	for _, p := range s.Advice {
 		s.Problems = append(s.Problems, p.What)
 	}
-}
-
-// reportsOf returns the original reports of the Sets and migrations in a status.
-func reportsOf(s *answers.Console) (known []health.Set, moves []*seqpb.MoveStatus) {
-	for i := range s.Sets {
-		known = append(known, s.Sets[i].Said)
-	}
-	for i := range s.Moves {
-		moves = append(moves, s.Moves[i].Said)
-	}
-	return known, moves
 }
 
 // served reports whether every section has an owner with a valid lease. If the Set has no

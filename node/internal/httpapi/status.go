@@ -101,7 +101,7 @@ func (a *API) collectStatus(ctx context.Context) (*answers.Console, health.Range
 			set.Ranges = append(set.Ranges, assigned[set.Name]...)
 		}
 	}
-	known, moves := reportsOf(s)
+	known, moves := answers.ReportsOf(s)
 	return s, health.FindMissing(assigned, known, moves), nil
 }
 

@@ -74,14 +74,7 @@ func (v *View) missingRanges() health.RangesBySet {
 	for _, listed := range v.Listed {
 		assigned[listed.Name] = listed.Ranges
 	}
-	var said []health.Set
-	for i := range v.Sets {
-		said = append(said, v.Sets[i].Said)
-	}
-	var moves []*seqpb.MoveStatus
-	for i := range v.Moves {
-		moves = append(moves, v.Moves[i].Said)
-	}
+	said, moves := answers.ReportsOf(v.Status)
 	return health.FindMissing(assigned, said, moves)
 }
 
