@@ -296,7 +296,7 @@ func (a *Arena) retire() {
 		if epoch, _ := s.state(); epoch != 0 {
 			s.set(epoch, true)
 		}
-		m.list(s).each(m, func(_ terms.Key, c Cell) bool { c.Close(); return true })
+		m.eachCell(s, func(c Cell) { c.Close() })
 		s.mu.Unlock()
 	}
 	_ = a.guard.Wait(context.Background())

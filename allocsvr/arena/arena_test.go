@@ -129,7 +129,7 @@ func TestIterationVisitsKeysOfOneSectionInOrder(t *testing.T) {
 	for s := range terms.Section(testSections) {
 		var uids []terms.Key
 		n := 0
-		a.Each(s, func(k terms.Key, c Cell) bool {
+		a.Each(s, func(k terms.Key, c Cell) {
 			n++
 			if k.Section(testSections) != s {
 				t.Fatalf("%s is not of section %d", k, s)
@@ -141,7 +141,6 @@ func TestIterationVisitsKeysOfOneSectionInOrder(t *testing.T) {
 			} else {
 				delete(names, k)
 			}
-			return true
 		})
 		if fmt.Sprint(uids) != fmt.Sprint(want[s]) {
 			t.Fatalf("section %d: %v, want %v", s, uids, want[s])
@@ -152,11 +151,6 @@ func TestIterationVisitsKeysOfOneSectionInOrder(t *testing.T) {
 	}
 	if len(names) > 0 {
 		t.Fatalf("%d names were not listed", len(names))
-	}
-	n := 0
-	a.Each(0, func(terms.Key, Cell) bool { n++; return n < 3 })
-	if n != 3 {
-		t.Fatalf("went on for %d keys", n)
 	}
 }
 

@@ -167,11 +167,10 @@ func dumpState(a *Arena) string {
 	for sec := range terms.Section(testSections) {
 		e, closed := a.Section(sec)
 		line("section"+flag[closed], uint64(sec), uint64(e), a.Records.Since(sec))
-		a.Each(sec, func(k terms.Key, c Cell) bool {
+		a.Each(sec, func(k terms.Key, c Cell) {
 			if cur, max, closed := c.Load(); max != 0 {
 				line("key"+flag[closed], uint64(k.Space), k.Hi, k.Lo, uint64(cur), uint64(max))
 			}
-			return true
 		})
 	}
 	return string(s)

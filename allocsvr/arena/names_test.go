@@ -93,7 +93,7 @@ func TestArenaMatchesMapModelUnderRandomOperations(t *testing.T) {
 			"": func(t *rapid.T) {
 				n := 0
 				for s := range terms.Section(testSections) {
-					a.Each(s, func(k terms.Key, c Cell) bool {
+					a.Each(s, func(k terms.Key, c Cell) {
 						n++
 						if cur, _, _ := c.Load(); cur != model[k] {
 							t.Fatalf("%s is at %d, want %d", k, cur, model[k])
@@ -101,7 +101,6 @@ func TestArenaMatchesMapModelUnderRandomOperations(t *testing.T) {
 						if _, ok := a.Find(k); !ok {
 							t.Fatalf("%s is listed but not found", k)
 						}
-						return true
 					})
 				}
 				if n != len(model) || a.Stats().Keys != int64(n) {

@@ -36,7 +36,7 @@ func (a *Arena) OpenSection(s terms.Section, epoch terms.Epoch) error {
 		if !a.opts.Bugs.KeepSectionOpenable {
 			return fmt.Errorf("section %d cannot open at epoch %d: it was already open at %d; wait for StoreSvr to reassign it", s, epoch, stored)
 		}
-		m.list(sec).each(m, func(_ terms.Key, c Cell) bool { c.unclose(); return true })
+		m.eachCell(sec, Cell.unclose)
 	} else {
 		m.forget(sec)
 	}
@@ -78,22 +78,15 @@ func (a *Arena) CloseSection(s terms.Section) {
 }
 
 // Each calls f for every key of a section, including uninitialized keys, in a deterministic order.
-// It stops when f returns false. The callback runs as a reader with no lock held, so it must not
-// wait for readers to finish. Keys that are added or freed during the iteration may or may not be
-// visited.
-func (a *Arena) Each(s terms.Section, f func(k terms.Key, c Cell) bool) {
+// The callback runs as a reader with no lock held, so it must not wait for readers to finish. Keys
+// that are added or freed during the iteration may or may not be visited.
+func (a *Arena) Each(s terms.Section, f func(k terms.Key, c Cell)) {
 	defer a.guard.Enter().Exit()
-	m := a.mem.Load()
-	sec, err := m.section(s)
-	if err != nil {
-		return
-	}
 	// Pages are listed under the lock and read without it. The Guard prevents the reuse of a page
 	// that is freed in the meantime.
-	sec.mu.Lock()
-	l := m.list(sec)
-	sec.mu.Unlock()
-	l.each(m, f)
+	for _, sh := range a.Shelves(s) {
+		sh.each(func(_ int, k terms.Key, c Cell) { f(k, c) })
+	}
 }
 
 // SectionKeys returns the number of keys in a section.
@@ -105,25 +98,16 @@ func (a *Arena) SectionKeys(s terms.Section) int64 {
 	return sec.keys.Load()
 }
 
-type slotList []listedNames
-
-type listedNames struct {
-	space       terms.SpaceID
-	table, slot int
-	mem         *page
-}
-
-// list returns the slots that hold the section's keys. The caller must hold the section's lock.
-func (m *mapping) list(s *section) slotList {
-	var l slotList
+// shelves returns the pages that hold the section's keys. The caller must hold the section's lock.
+func (m *mapping) shelves(s *section) (all []Shelf) {
 	for at, t := range m.tables(s) {
 		for i := range t.slots {
 			if p := t.slots[i].Load(); p != nil {
-				l = append(l, listedNames{at.space, at.table, i, p})
+				all = append(all, Shelf{m: m, sec: s, mem: p, space: at.space, table: at.table, slot: i})
 			}
 		}
 	}
-	return l
+	return all
 }
 
 type tableAt struct {
@@ -146,28 +130,11 @@ func (m *mapping) tables(s *section) iter.Seq2[tableAt, *nameTable] {
 	}
 }
 
-func (l slotList) each(m *mapping, f func(terms.Key, Cell) bool) {
-	for _, n := range l {
-		if !eachName(m, n.space, n.mem, f) {
-			return
-		}
+// eachCell calls f for the section's counters. The caller must hold the section's lock.
+func (m *mapping) eachCell(s *section, f func(Cell)) {
+	for _, sh := range m.shelves(s) {
+		sh.each(func(_ int, _ terms.Key, c Cell) { f(c) })
 	}
-}
-
-func eachName(m *mapping, space terms.SpaceID, p *page, f func(terms.Key, Cell) bool) bool {
-	k := terms.Key{Space: space}
-	for i := range namesPerSlot {
-		e := nameEntry(p, i)
-		w := nameCell(e)
-		if w[0].Load() == 0 {
-			continue
-		}
-		k.Hi, k.Lo = e[0].Load(), e[1].Load()
-		if !f(k, m.cell(w, k)) {
-			return false
-		}
-	}
-	return true
 }
 
 // FreeSection discards all keys of a section but remembers its epoch. Call it only after the stores
@@ -188,7 +155,7 @@ func (a *Arena) FreeSection(s terms.Section) {
 // forget discards the section's keys and request IDs. It stops the counters first, because readers
 // may still hold them. The caller must hold the section's lock.
 func (m *mapping) forget(s *section) {
-	m.list(s).each(m, func(_ terms.Key, c Cell) bool { c.Close(); return true })
+	m.eachCell(s, func(c Cell) { c.Close() })
 	for _, t := range m.tables(s) {
 		for j := range t.slots {
 			if t.slots[j].Load() != nil {

@@ -57,11 +57,7 @@ func (a *Arena) Shelves(s terms.Section) []Shelf {
 	}
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
-	var out []Shelf
-	for _, n := range m.list(sec) {
-		out = append(out, Shelf{m: m, sec: sec, mem: n.mem, space: n.space, table: n.table, slot: n.slot})
-	}
-	return out
+	return m.shelves(sec)
 }
 
 // Section returns the section that the page belongs to.
@@ -113,7 +109,10 @@ func (sh Shelf) Counters(f func(place int, k terms.Key, cur terms.Seq)) {
 
 // Cells is like Counters, but also visits closed and uninitialized keys.
 func (sh Shelf) Cells(f func(place int, k terms.Key, c Cell)) {
-	if sh.present() {
+	sh.sec.mu.Lock()
+	present := sh.owner() != nil
+	sh.sec.mu.Unlock()
+	if present {
 		sh.each(f)
 	}
 }
@@ -129,11 +128,13 @@ func (sh Shelf) each(f func(i int, k terms.Key, c Cell)) {
 	}
 }
 
-func (sh Shelf) present() bool {
-	sh.sec.mu.Lock()
-	defer sh.sec.mu.Unlock()
+// owner returns the table that has the page, or nil if the page was freed. The caller must hold the section's lock.
+func (sh Shelf) owner() *nameTable {
 	tables := sh.m.space(sh.space).names[sh.sec.no].all()
-	return sh.table < len(tables) && tables[sh.table] != nil && tables[sh.table].slots[sh.slot].Load() == sh.mem
+	if sh.table < len(tables) && tables[sh.table] != nil && tables[sh.table].slots[sh.slot].Load() == sh.mem {
+		return tables[sh.table]
+	}
+	return nil
 }
 
 // Leave makes new keys go to other pages if possible. Call it before evicting all of this page's
@@ -143,10 +144,8 @@ func (sh Shelf) Leave() { sh.leave(true) }
 func (sh Shelf) leave(leaving bool) {
 	sh.sec.mu.Lock()
 	defer sh.sec.mu.Unlock()
-	if tables := sh.m.space(sh.space).names[sh.sec.no].all(); sh.table < len(tables) && tables[sh.table] != nil {
-		if t := tables[sh.table]; t.slots[sh.slot].Load() == sh.mem {
-			t.meta[sh.slot].leaving = leaving
-		}
+	if t := sh.owner(); t != nil {
+		t.meta[sh.slot].leaving = leaving
 	}
 }
 
@@ -154,12 +153,8 @@ func (sh Shelf) leave(leaving bool) {
 func (sh Shelf) marks() marks {
 	sh.sec.mu.Lock()
 	defer sh.sec.mu.Unlock()
-	tables := sh.m.space(sh.space).names[sh.sec.no].all()
-	if sh.table >= len(tables) || tables[sh.table] == nil {
-		return nil
-	}
-	t := tables[sh.table]
-	if t.slots[sh.slot].Load() != sh.mem {
+	t := sh.owner()
+	if t == nil {
 		return nil
 	}
 	if t.marks == nil {

@@ -13,7 +13,7 @@ type span struct{ lo, end terms.Position }
 //
 // A migration asks for one small range after another, and scattered keys put each range in all sections.
 // A page therefore remembers how far its next key is, and is not read again until a range reaches it.
-func (a *Arena) EachIn(s terms.Section, space terms.SpaceID, lo, last terms.Position, f func(k terms.Key, c Cell) bool) {
+func (a *Arena) EachIn(s terms.Section, space terms.SpaceID, lo, last terms.Position, f func(k terms.Key, c Cell)) {
 	defer a.guard.Enter().Exit()
 	m := a.mem.Load()
 	sec, err := m.section(s)
@@ -21,9 +21,7 @@ func (a *Arena) EachIn(s terms.Section, space terms.SpaceID, lo, last terms.Posi
 		return
 	}
 	for _, h := range m.keysIn(sec, space, lo, last) {
-		if !f(h.Key, h.Cell) {
-			return
-		}
+		f(h.Key, h.Cell)
 	}
 }
 
@@ -43,13 +41,12 @@ func (m *mapping) keysIn(s *section, space terms.SpaceID, lo, last terms.Positio
 				continue
 			}
 			next := terms.Position(math.MaxUint64)
-			eachName(m, space, p, func(k terms.Key, c Cell) bool {
+			Shelf{m: m, mem: p, space: space}.each(func(_ int, k terms.Key, c Cell) {
 				if k.Position() > last {
 					next = min(next, k.Position())
 				} else if k.Position() >= lo {
 					found = append(found, Held{Key: k, Cell: c})
 				}
-				return true
 			})
 			if last < next {
 				*vacant = span{last + 1, next}

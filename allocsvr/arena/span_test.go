@@ -25,9 +25,8 @@ func TestRangeScanFindsKeysAddedSinceEarlierScans(t *testing.T) {
 		}
 		got := map[uint64]bool{}
 		for s := range terms.Section(testSections) {
-			a.EachIn(s, 1, terms.Position(lo), terms.Position(last), func(k terms.Key, _ Cell) bool {
+			a.EachIn(s, 1, terms.Position(lo), terms.Position(last), func(k terms.Key, _ Cell) {
 				got[k.Hi] = true
-				return true
 			})
 		}
 		want := maps.Clone(present)

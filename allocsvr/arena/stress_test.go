@@ -161,7 +161,7 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 		e.Lock()
 		defer e.Unlock()
 		a.CloseSection(s)
-		a.Each(s, func(_ terms.Key, c Cell) bool { c.Close(); return true })
+		a.Each(s, func(_ terms.Key, c Cell) { c.Close() })
 		if err := g.Wait(t.Context()); err != nil {
 			t.Error(err)
 			return

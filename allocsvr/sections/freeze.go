@@ -109,7 +109,7 @@ func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 		sec.mu.Lock()
 		defer sec.mu.Unlock()
 		serving := sec.serving()
-		k.t.cfg.Arena.EachIn(no, f.rng.Space, f.rng.Lo, f.rng.Last, func(key terms.Key, c arena.Cell) bool {
+		k.t.cfg.Arena.EachIn(no, f.rng.Space, f.rng.Lo, f.rng.Last, func(key terms.Key, c arena.Cell) {
 			switch {
 			case !serving:
 				l.elsewhere++
@@ -123,7 +123,7 @@ func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 						// learn, and it can be freed at once.
 						c.Close()
 						sec.t.cfg.Arena.Free(key)
-						return true
+						return
 					}
 				}
 				if ev == nil {
@@ -132,7 +132,6 @@ func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 				}
 				l.closed = append(l.closed, ev)
 			}
-			return true
 		})
 	})
 	return l, items
