@@ -111,8 +111,8 @@ type section struct {
 	generation atomic.Uint64
 
 	mu sync.Mutex
-	// unsettled is true while memory of this section's freed keys is waiting to be reclaimed.
-	unsettled bool
+	// unsettled is true while memory of this section's freed keys is waiting to be reclaimed. It changes under mu.
+	unsettled atomic.Bool
 
 	records []*Page
 }

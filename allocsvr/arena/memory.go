@@ -28,9 +28,6 @@ type mapping struct {
 	clock clock.Steady
 
 	spacesMu sync.Mutex // guards changes to spaces
-
-	unsettledMu sync.Mutex
-	unsettled   []*section // sections whose freed entries may still have readers; no duplicates
 }
 
 type space struct {

@@ -215,11 +215,8 @@ func (m *mapping) free(s *section, sp *space, k terms.Key) {
 		s.keys.Add(-1)
 		t.limbo = append(t.limbo, limboName{uint16(local), m.guard.stamp()})
 		t.settle(m.guard, m.pool.give)
-		if len(t.limbo) > 0 && !s.unsettled {
-			s.unsettled = true
-			m.unsettledMu.Lock()
-			m.unsettled = append(m.unsettled, s)
-			m.unsettledMu.Unlock()
+		if len(t.limbo) > 0 {
+			s.unsettled.Store(true)
 		}
 		return
 	}
@@ -236,36 +233,24 @@ func (a *Arena) settlePages() {
 // whose names were all freed may stay allocated.
 func (a *Arena) Settle() {
 	if m := a.mem.Load(); m != nil {
-		m.settleNames()
+		for _, s := range m.sections {
+			if s.unsettled.Load() {
+				m.settleNames(s)
+			}
+		}
 		m.pool.settle()
 	}
 }
 
-// settleNames reclaims the freed name entries that have no readers left, and frees each page that
+// settleNames reclaims a section's freed name entries that have no readers left, and frees each page that
 // becomes empty.
-func (m *mapping) settleNames() {
-	m.unsettledMu.Lock()
-	todo := m.unsettled
-	m.unsettled = nil
-	m.unsettledMu.Unlock()
-	for _, s := range todo {
-		if m.settleNamesOf(s) {
-			m.unsettledMu.Lock()
-			m.unsettled = append(m.unsettled, s)
-			m.unsettledMu.Unlock()
-		}
-	}
-}
-
-// settleNamesOf reclaims a section's freed name entries and reports whether some may still have
-// readers.
-func (m *mapping) settleNamesOf(s *section) (more bool) {
+func (m *mapping) settleNames(s *section) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	more := false
 	for _, t := range m.tables(s) {
 		t.settle(m.guard, m.pool.give)
 		more = more || len(t.limbo) > 0
 	}
-	s.unsettled = more
-	return more
+	s.unsettled.Store(more)
 }
