@@ -101,9 +101,7 @@ func Open(o Options) (*Arena, error) {
 		}
 	}
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
-	if o.Path == "" {
-		o.Path = region.DefaultPath(o.Cluster, o.Node, "arena")
-	}
+	o.Path = cmp.Or(o.Path, region.DefaultPath(o.Cluster, o.Node, "arena"))
 	if o.BootID == "" {
 		id, err := region.BootID()
 		if err != nil {
@@ -167,6 +165,9 @@ func (m *mapping) identity() Identity {
 	return Identity{ClusterID: m.header.clusterID, BootstrapID: m.header.bootstrapID, Session: m.header.session, Incarnation: m.header.incarnation, Pass: m.header.pass}
 }
 
+// latest returns the mapping in use, or else the one that awaits Adopt, or nil. The caller must hold a.mu.
+func (a *Arena) latest() *mapping { return cmp.Or(a.mem.Load(), a.verified) }
+
 // Name returns the arena's file name, for use in messages.
 func (a *Arena) Name() string { return a.region.Name() }
 
@@ -175,11 +176,7 @@ func (a *Arena) Name() string { return a.region.Name() }
 func (a *Arena) Keys() (n int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	m := a.mem.Load()
-	if m == nil {
-		m = a.verified
-	}
-	if m != nil {
+	if m := a.latest(); m != nil {
 		n = m.stats().Keys
 	}
 	return n
@@ -190,10 +187,7 @@ func (a *Arena) Keys() (n int64) {
 func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	m := a.verified
-	if m == nil {
-		m = a.mem.Load()
-	}
+	m := a.latest()
 	if m == nil {
 		return ErrNotReady
 	}
@@ -308,10 +302,7 @@ func (a *Arena) retire() {
 func (a *Arena) Adopt(inc terms.Incarnation) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	m := a.mem.Load()
-	if m == nil {
-		m = a.verified
-	}
+	m := a.latest()
 	if m == nil || a.closed {
 		return ErrNotReady
 	}

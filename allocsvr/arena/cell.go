@@ -2,7 +2,6 @@ package arena
 
 import (
 	"context"
-	"fmt"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -23,18 +22,6 @@ const (
 	// from the stores again.
 	TakeClosed
 )
-
-func (r TakeResult) String() string {
-	switch r {
-	case TakeOK:
-		return "ok"
-	case TakeEmpty:
-		return "empty"
-	case TakeClosed:
-		return "closed"
-	}
-	return fmt.Sprintf("take(%d)", uint8(r))
-}
 
 // Cell is a handle to one key's counter: its last issued number (cur) and the highest number
 // reserved for it (max). The handle is valid only until the caller exits the Guard.

@@ -1,13 +1,14 @@
 package arena
 
 import (
-	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"hash/crc64"
 	"sync/atomic"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
+	"github.com/seqsvr/seqsvr/internal/pack"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -18,9 +19,7 @@ const FormatVersion = 3
 // Heritage returns a compatibility string made of the arguments and the file format version. A new
 // process can reuse an arena only if it computes the same string as the process that wrote it.
 func Heritage(path, cluster, node string) string {
-	if path == "" {
-		path = region.DefaultPath(cluster, node, "arena")
-	}
+	path = cmp.Or(path, region.DefaultPath(cluster, node, "arena"))
 	return fmt.Sprintf("format %d of %s in %s at %s", FormatVersion, node, cluster, path)
 }
 
@@ -62,72 +61,45 @@ type body struct {
 }
 
 func (b body) encode() []byte {
-	str := func(d []byte, s string) []byte {
-		d = binary.AppendUvarint(d, uint64(len(s)))
-		return append(d, s...)
-	}
-	var d []byte
-	d = str(d, b.cluster)
-	d = str(d, b.node)
-	d = str(d, b.bootID)
-	d = str(d, b.clusterID)
-	d = str(d, b.bootstrapID)
-	d = binary.AppendUvarint(d, uint64(b.session))
-	d = binary.AppendUvarint(d, uint64(b.sections))
-	d = binary.AppendUvarint(d, uint64(len(b.spaces)))
+	d := pack.Texts(nil, b.cluster, b.node, b.bootID, b.clusterID, b.bootstrapID)
+	d = pack.Uvarint(d, b.session)
+	d = pack.Uvarint(d, b.sections)
+	d = pack.Len(d, len(b.spaces))
 	for _, s := range b.spaces {
-		d = binary.AppendUvarint(d, uint64(s.ID))
-		d = str(d, s.Name)
+		d = pack.Uvarint(d, s.ID)
+		d = pack.Texts(d, s.Name)
 		kind := uint64(s.Kind)
 		if s.Unhashed {
 			kind |= unhashedFlag
 		}
-		d = binary.AppendUvarint(d, kind)
-		d = binary.AppendUvarint(d, s.MaxUID)
+		d = pack.Uvarint(d, kind)
+		d = pack.Uvarint(d, s.MaxUID)
 	}
-	d = str(d, b.pass)
+	d = pack.Texts(d, b.pass)
 	if b.originMS != 0 {
-		d = binary.AppendUvarint(d, uint64(b.originMS))
+		d = pack.Uvarint(d, uint64(b.originMS))
 	}
 	return d
 }
 
 func decodeBody(p []byte) (b body, err error) {
-	r := bytes.NewReader(p)
-	num := func() uint64 {
-		v, e := binary.ReadUvarint(r)
-		if e != nil && err == nil {
-			err = fmt.Errorf("body ends early: %w", e)
-		}
-		return v
+	r := pack.NewReader("body", p)
+	b.cluster, b.node, b.bootID = r.Text("cluster"), r.Text("node"), r.Text("boot id")
+	b.clusterID, b.bootstrapID = r.Text("cluster ID"), r.Text("bootstrap ID")
+	b.session = terms.SessionID(r.Uvarint("session"))
+	b.sections = r.Uint32("sections")
+	b.spaces = pack.Items(r, r.Count("spaces", 1), func() terms.Space {
+		id, name, kind := r.SpaceID(), r.Text("name"), r.Uvarint("kind")
+		return terms.Space{ID: id, Name: name, Kind: terms.Kind(kind), MaxUID: r.Uvarint("largest uid"), Unhashed: kind&unhashedFlag != 0}
+	})
+	b.pass = r.Text("pass")
+	if r.Offset() < len(p) {
+		b.originMS = int64(r.Uvarint("origin"))
 	}
-	str := func() string {
-		n := num()
-		if n > uint64(r.Len()) {
-			if err == nil {
-				err = fmt.Errorf("string length %d exceeds the remaining %d bytes", n, r.Len())
-			}
-			return ""
-		}
-		s := make([]byte, n)
-		_, _ = r.Read(s)
-		return string(s)
+	if r.Bad() { // End alone would refuse the zeros that fill the page.
+		return b, r.End()
 	}
-	b.cluster, b.node, b.bootID, b.clusterID, b.bootstrapID = str(), str(), str(), str(), str()
-	b.session = terms.SessionID(num())
-	b.sections = uint32(num())
-	n := num()
-	for i := uint64(0); i < n && err == nil; i++ {
-		id, name, kind := num(), str(), num()
-		b.spaces = append(b.spaces, terms.Space{
-			ID: terms.SpaceID(id), Name: name, Kind: terms.Kind(kind), MaxUID: num(), Unhashed: kind&unhashedFlag != 0,
-		})
-	}
-	b.pass = str()
-	if r.Len() > 0 {
-		b.originMS = int64(num())
-	}
-	return b, err
+	return b, nil
 }
 
 func headerBytesFor(encoded []byte) int64 { return roundUpPage(int64(fixedBytes + len(encoded))) }

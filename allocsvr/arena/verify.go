@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -170,9 +171,7 @@ func (v *verifier) slots() error {
 		}
 	}
 	// Allocate low slots first, so that a resumed arena fills in the same order as a new one.
-	for i, j := 0, len(p.free)-1; i < j; i, j = i+1, j-1 {
-		p.free[i], p.free[j] = p.free[j], p.free[i]
-	}
+	slices.Reverse(p.free)
 	return nil
 }
 
