@@ -26,46 +26,26 @@ type warmer struct {
 	t    *Table
 	wake chan struct{}
 
-	mu       sync.Mutex
-	arrivals []arrival
-	waiting  int // total number of keys waiting to be prefetched
+	mu      sync.Mutex
+	waiting []terms.Key
 }
 
-// arrival is a newly assigned section with the keys that remain to be prefetched.
-type arrival struct {
-	sec   *Section
-	epoch terms.Epoch
-	keys  []terms.Key
-}
-
-func (w *warmer) arrived(a arrival) {
+// enqueueKeys adds the keys whose sections this node serves.
+func (w *warmer) enqueueKeys(keys []terms.Key) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.waiting+len(a.keys) > warmKeysMax {
-		return
-	}
-	w.arrivals = append(w.arrivals, a)
-	w.waiting += len(a.keys)
-	notify.Ring(w.wake)
-}
-
-func (w *warmer) enqueueKeys(keys []terms.Key) {
-	for len(keys) > 0 {
-		sec, n := w.t.Of(keys[0]), 1
-		for n < len(keys) && w.t.Of(keys[n]) == sec {
-			n++
+	for _, k := range keys {
+		if len(w.waiting) < warmKeysMax && w.t.Of(k).Open() {
+			w.waiting = append(w.waiting, k)
+			notify.Ring(w.wake)
 		}
-		if e := sec.Serving(); e != 0 {
-			w.arrived(arrival{sec: sec, epoch: e, keys: keys[:n]})
-		}
-		keys = keys[n:]
 	}
 }
 
 func (w *warmer) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		w.mu.Lock()
-		waiting := w.waiting
+		waiting := len(w.waiting)
 		w.mu.Unlock()
 		if waiting > 0 {
 			w.prefetchPiece(ctx, waiting)
@@ -98,46 +78,37 @@ func (w *warmer) prefetchPiece(ctx context.Context, waiting int) {
 
 // start queues the prefetches of the next keys, which must be waiting.
 func (w *warmer) start(keys int) (reservations []*Reservation) {
-	for n := 0; n < keys; {
-		a := w.next(keys - n)
-		n += len(a.keys)
+	for _, k := range w.next(keys) {
 		if _, used, limit := w.t.cfg.Arena.Usage(); used > limit/4*3 {
-			continue // Keep the remaining arena space for keys that callers request.
+			break // Keep the remaining arena space for keys that callers request.
 		}
-		for _, k := range a.keys {
-			if r := w.reserve(a, k); r != nil {
-				reservations = append(reservations, r)
-			}
+		if r := w.reserve(k); r != nil {
+			reservations = append(reservations, r)
 		}
 	}
 	return reservations
 }
 
-func (w *warmer) next(n int) arrival {
+func (w *warmer) next(n int) []terms.Key {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	first := &w.arrivals[0]
-	a := *first
-	n = min(n, len(a.keys))
-	a.keys, first.keys = a.keys[:n], a.keys[n:]
-	if len(first.keys) == 0 {
-		*first = arrival{}
-		w.arrivals = w.arrivals[1:]
+	keys := w.waiting[:n]
+	if w.waiting = w.waiting[n:]; len(w.waiting) == 0 {
+		w.waiting = nil
 	}
-	w.waiting -= n
-	return a
+	return keys
 }
 
 // reserve prefetches a key that no caller has requested yet. It returns nil if no reservation is
 // needed or possible.
-func (w *warmer) reserve(a arrival, k terms.Key) *Reservation {
-	t := w.t
-	if !t.Spaces().Have(k) || t.Of(k) != a.sec || t.Spaces().Resident(k.Space) {
+func (w *warmer) reserve(k terms.Key) *Reservation {
+	t, sec := w.t, w.t.Of(k)
+	if !t.Spaces().Have(k) || t.Spaces().Resident(k.Space) {
 		return nil
 	}
-	a.sec.mu.Lock()
-	defer a.sec.mu.Unlock()
-	if _, gap := a.sec.gaps[k]; gap || !a.sec.servingAt(a.epoch) || !t.ranges.Load().Has(k) {
+	sec.mu.Lock()
+	defer sec.mu.Unlock()
+	if _, gap := sec.gaps[k]; gap || !sec.serving() || !t.ranges.Load().Has(k) {
 		return nil
 	}
 	defer t.cfg.Arena.Guard().Enter().Exit()
@@ -153,5 +124,5 @@ func (w *warmer) reserve(a arrival, k terms.Key) *Reservation {
 		cell.Reserve(0, warmStep)
 		return nil
 	}
-	return a.sec.startPrefetch(k, warmStep)
+	return sec.startPrefetch(k, warmStep)
 }
