@@ -10,12 +10,7 @@ import (
 )
 
 // EverExact returns the key's space if it is or ever was an exact space, and nil otherwise.
-func (s *Spaces) EverExact(k terms.Key) *terms.Space {
-	if int(k.Space) < len(s.special) {
-		return s.special[k.Space]
-	}
-	return nil
-}
+func (s *Spaces) EverExact(k terms.Key) *terms.Space { return s.at(k.Space).everExact }
 
 // Exact reports whether the key's space is exact.
 func (s *Spaces) Exact(k terms.Key) bool {
@@ -24,12 +19,7 @@ func (s *Spaces) Exact(k terms.Key) bool {
 }
 
 // Dropped returns the error for a key of a dropped space, and otherwise nil. A dropped space is always exact.
-func (s *Spaces) Dropped(k terms.Key) *status.Failure {
-	if int(k.Space) < len(s.dropped) {
-		return s.dropped[k.Space]
-	}
-	return nil
-}
+func (s *Spaces) Dropped(k terms.Key) *status.Failure { return s.at(k.Space).dropped }
 
 // ServesExact reports whether the key is in an exact space and is currently served by
 // this Set.

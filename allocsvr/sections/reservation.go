@@ -252,26 +252,38 @@ func ensureFailure(err error) *status.Failure {
 
 // Spaces holds the cluster's spaces and the step policy of each.
 type Spaces struct {
-	all   []terms.Space
-	steps []*spaceSteps // indexed by space ID; nil for unknown spaces
-	// special is indexed by space ID. An entry is nil unless the space was ever exact.
-	special []*terms.Space
-	// overlapEnds holds when the overlap of each switched space ends, on the monotonic clock.
-	overlapEnds map[terms.SpaceID]time.Time
-	resident    []bool // indexed by space ID
-	// dropped is indexed by space ID, and has the error for each dropped space. It ends with the last of those.
-	dropped []*status.Failure
+	all  []terms.Space
+	byID []servedSpace
+}
+
+// servedSpace is how this node serves one space. It is zero for an unknown space.
+type servedSpace struct {
+	steps *spaceSteps
+	// everExact is nil unless the space was ever exact.
+	everExact *terms.Space
+	// overlapEnd is when the overlap of a switched space ends, on the monotonic clock.
+	overlapEnd time.Time
+	resident   bool
+	// dropped is the error for the keys of a dropped space, or nil.
+	dropped *status.Failure
+}
+
+var unknownSpace servedSpace
+
+func (s *Spaces) at(id terms.SpaceID) *servedSpace {
+	if int(id) < len(s.byID) {
+		return &s.byID[id]
+	}
+	return &unknownSpace
 }
 
 // Resident reports whether a space's keys stay in memory while they are idle.
-func (s *Spaces) Resident(id terms.SpaceID) bool { return int(id) < len(s.resident) && s.resident[id] }
+func (s *Spaces) Resident(id terms.SpaceID) bool { return s.at(id).resident }
 
 // Have reports whether the key's space exists.
-func (s *Spaces) Have(k terms.Key) bool {
-	return int(k.Space) < len(s.steps) && s.steps[k.Space] != nil
-}
+func (s *Spaces) Have(k terms.Key) bool { return s.at(k.Space).steps != nil }
 
-func (s *Spaces) of(k terms.Key) *spaceSteps { return s.steps[k.Space] }
+func (s *Spaces) of(k terms.Key) *spaceSteps { return s.byID[k.Space].steps }
 
 // All returns the spaces. The caller must not change them.
 func (s *Spaces) All() []terms.Space { return s.all }
@@ -445,10 +457,7 @@ func (st *spaceSteps) victim(places *[adaptiveWays]keyStep, now uint32) *keyStep
 }
 
 func (st *spaceSteps) count(step terms.Seq) {
-	i := 0
-	for i < len(stepBuckets) && step > stepBuckets[i] {
-		i++
-	}
+	i, _ := slices.BinarySearch(stepBuckets[:], step)
 	st.reservations[i].Add(1)
 	st.sum.Add(uint64(step))
 }

@@ -102,24 +102,24 @@ type SpaceSteps struct {
 
 // withSpaces returns a copy that holds the given spaces. Existing spaces keep their adaptive steps
 // and statistics.
-func (s *Spaces) withSpaces(all []terms.Space, steps func(terms.Space) Steps) *Spaces {
-	next := &Spaces{all: all, steps: slices.Clone(s.steps), overlapEnds: map[terms.SpaceID]time.Time{}}
+func (s *Spaces) withSpaces(all []terms.Space, steps func(terms.Space) Steps, resident func(terms.Space) bool) *Spaces {
+	next := &Spaces{all: all, byID: slices.Clone(s.byID)}
 	for _, sp := range all {
+		served := servedSpace{steps: s.at(sp.ID).steps, resident: resident(sp)}
+		if served.steps == nil {
+			served.steps = newSpaceSteps(sp.Name, steps(sp))
+		}
 		if sp.Exact || sp.SwitchedMS != 0 {
-			next.special = append(next.special, make([]*terms.Space, max(0, int(sp.ID)+1-len(next.special)))...)
-			next.special[sp.ID] = s.switchedLocally(sp)
-			next.overlapEnds[sp.ID] = s.overlapEnd(next.special[sp.ID])
+			served.everExact = s.switchedLocally(sp)
+			served.overlapEnd = s.overlapEnd(served.everExact)
 		}
 		if sp.Dropped {
-			next.dropped = append(next.dropped, make([]*status.Failure, max(0, int(sp.ID)+1-len(next.dropped)))...)
-			next.dropped[sp.ID] = status.DroppedSpace(sp.Name)
+			served.dropped = status.DroppedSpace(sp.Name)
 		}
-		for len(next.steps) <= int(sp.ID) {
-			next.steps = append(next.steps, nil)
+		for len(next.byID) <= int(sp.ID) {
+			next.byID = append(next.byID, servedSpace{})
 		}
-		if next.steps[sp.ID] == nil {
-			next.steps[sp.ID] = newSpaceSteps(sp.Name, steps(sp))
-		}
+		next.byID[sp.ID] = served
 	}
 	return next
 }
@@ -131,7 +131,7 @@ func (s *Spaces) switchedLocally(sp terms.Space) *terms.Space {
 	switch {
 	case i < 0 || sp.SwitchedMS == 0:
 	case s.all[i].SwitchedMS == sp.SwitchedMS:
-		return s.special[sp.ID]
+		return s.at(sp.ID).everExact
 	default:
 		sp.SwitchedMS = max(sp.SwitchedMS, time.Now().UnixMilli())
 	}
@@ -140,8 +140,8 @@ func (s *Spaces) switchedLocally(sp terms.Space) *terms.Space {
 
 // overlapEnd returns when the overlap ends, for a result of switchedLocally.
 func (s *Spaces) overlapEnd(sp *terms.Space) time.Time {
-	if s.EverExact(terms.Key{Space: sp.ID}) == sp {
-		return s.overlapEnds[sp.ID]
+	if old := s.at(sp.ID); old.everExact == sp {
+		return old.overlapEnd
 	}
 	now := time.Now()
 	return now.Add(terms.SwitchOverlap - max(0, now.Sub(time.UnixMilli(sp.SwitchedMS))))
@@ -150,13 +150,14 @@ func (s *Spaces) overlapEnd(sp *terms.Space) time.Time {
 // Overlaps reports whether the key's space was switched within terms.SwitchOverlap.
 func (s *Spaces) Overlaps(k terms.Key) bool {
 	sp := s.EverExact(k)
-	return sp != nil && sp.SwitchedMS != 0 && time.Now().Before(s.overlapEnds[k.Space])
+	return sp != nil && sp.SwitchedMS != 0 && time.Now().Before(s.at(k.Space).overlapEnd)
 }
 
 // Steps returns the reservation statistics of each live space, ordered by space ID.
 func (s *Spaces) Steps() []SpaceSteps {
 	var all []SpaceSteps
-	for id, st := range s.steps {
+	for id, served := range s.byID {
+		st := served.steps
 		if st == nil || terms.IsDropped(s.all, terms.SpaceID(id)) {
 			continue
 		}

@@ -15,7 +15,7 @@ type witness struct {
 
 // witnessNumbers has a batch committed if numbers were issued since its last call.
 func (t *Table) witnessNumbers(w *witness) {
-	if !slices.Contains(t.Spaces().resident, true) {
+	if !slices.ContainsFunc(t.Spaces().byID, func(sp servedSpace) bool { return sp.resident }) {
 		return
 	}
 	var taken uint64
