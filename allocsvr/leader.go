@@ -235,11 +235,9 @@ func (l *leader) Load(hb *seqpb.Heartbeat) {
 	}
 	sv.Stage().Sweep()
 	hb.LastEpoch = sv.lastEpochs()
-	load := l.load.sample(l.arena, sv)
-	hb.Keys, hb.Rate = uint64(load.keys), load.rate
+	l.load.sample(hb, l.arena, sv, l.sectionCounters.Exact.Load())
 	hb.StoreMs = float64(l.queue.Stats().Took) / float64(time.Millisecond)
 	hb.Steps = sv.spaceReports()
-	hb.Section, hb.SectionKeys, hb.SectionRate = load.section, load.sectionKeys, load.sectionRate
 }
 
 // fail records an error that needs an operator's attention. If the node is not serving, the first

@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // Stats is a snapshot of a Server's counters and gauges.
@@ -103,14 +104,6 @@ func (s *Server) Stats() Stats {
 // trigger rebalancing, and short enough to follow a lasting change in load.
 const rateMemory = 10 * time.Second
 
-type load struct {
-	keys        int64
-	rate        float64
-	section     []uint32
-	sectionKeys []uint64
-	sectionRate []float32
-}
-
 // loadTracker computes smoothed allocation rates from successive samples.
 type loadTracker struct {
 	mu   sync.Mutex
@@ -129,8 +122,9 @@ type sectionRate struct {
 	taken uint64
 }
 
-// sample updates the smoothed rates and returns the load of the serving sections.
-func (b *loadTracker) sample(a *arena.Arena, sv *serving) load {
+// sample updates the smoothed rates and adds the load of the serving sections to a heartbeat. exact counts the
+// numbers of exact spaces that were issued through this node since the process started.
+func (b *loadTracker) sample(hb *seqpb.Heartbeat, a *arena.Arena, sv *serving, exact uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
@@ -139,10 +133,10 @@ func (b *loadTracker) sample(a *arena.Arena, sv *serving) load {
 		b.sv, b.last, dt, b.sections = sv, now, 0, make([]sectionRate, len(sv.All()))
 	}
 	weight := 1 - math.Exp(-dt/rateMemory.Seconds())
-	if exact := sv.ExactIssued(); dt > 0 {
+	if dt > 0 {
 		b.exact = sectionRate{taken: exact, rate: b.exact.rate + weight*(float64(exact-b.exact.taken)/dt-b.exact.rate)}
 	}
-	l := load{rate: b.exact.rate}
+	hb.Rate = b.exact.rate
 	for i := range sv.All() {
 		sec, of := &sv.All()[i], &b.sections[i]
 		taken := sec.Taken()
@@ -157,14 +151,13 @@ func (b *loadTracker) sample(a *arena.Arena, sv *serving) load {
 		if keys == 0 {
 			continue
 		}
-		l.keys += keys
-		l.rate += of.rate
-		l.section = append(l.section, uint32(sec.No()))
-		l.sectionKeys = append(l.sectionKeys, uint64(keys))
-		l.sectionRate = append(l.sectionRate, float32(of.rate))
+		hb.Keys += uint64(keys)
+		hb.Rate += of.rate
+		hb.Section = append(hb.Section, uint32(sec.No()))
+		hb.SectionKeys = append(hb.SectionKeys, uint64(keys))
+		hb.SectionRate = append(hb.SectionRate, float32(of.rate))
 	}
-	b.last, b.rate = now, l.rate
-	return l
+	b.last, b.rate = now, hb.Rate
 }
 
 func (b *loadTracker) lastRate() float64 {

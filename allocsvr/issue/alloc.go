@@ -137,7 +137,7 @@ func (a *Ask) takeAndRecord(cell arena.Cell) (first, left terms.Seq, r arena.Tak
 		return first, left, r, nil
 	}
 	first, left, r, err := a.token.Take(cell, a.token.Now())
-	return first, left, r, tokenFailure(err)
+	return first, left, r, sections.ArenaFailure(err)
 }
 
 // mayTake reports whether numbers may be issued. A request with an ID must first hold the exclusive

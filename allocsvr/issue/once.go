@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -88,16 +87,4 @@ func gapBefore(gaps []*seqpb.Gap, first terms.Seq) (from, to terms.Seq) {
 		}
 	}
 	return from, to
-}
-
-func tokenFailure(err error) *status.Failure {
-	var full *region.FullError
-	switch {
-	case err == nil:
-		return nil
-	case errors.As(err, &full):
-		return status.Refusef(seqpb.Code_CODE_BUSY, "%v", full)
-	}
-	// The section changed owners during the request, so the caller must ask the new owner.
-	return status.Refusef(seqpb.Code_CODE_NOT_OWNER, "%v", err)
 }

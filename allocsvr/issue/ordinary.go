@@ -5,6 +5,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
+	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -143,5 +144,5 @@ func (a *Ask) reserveTakeAndRecord(cell arena.Cell, floor, bound terms.Seq) (fir
 		return cell.ReserveTake(floor, bound, uint64(a.N)), nil
 	}
 	first, err := a.token.ReserveTake(cell, floor, bound, a.token.Now())
-	return first, tokenFailure(err)
+	return first, sections.ArenaFailure(err)
 }

@@ -75,7 +75,3 @@ func (t *Table) Committed(n uint32, afterGap bool) {
 		t.cfg.Count.Discontinuities.Add(1)
 	}
 }
-
-// ExactIssued returns how many numbers of exact spaces were issued through this node since the
-// process started.
-func (t *Table) ExactIssued() uint64 { return t.cfg.Count.Exact.Load() }

@@ -92,7 +92,7 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 	bugs := &k.t.cfg.Bugs
 	if !bugs.ReleaseBeforeClose {
 		for _, no := range secs {
-			k.t.sections[no].shut()
+			k.t.sections[no].shut(Closing)
 			k.log.Debug("section shut", zap.Uint32("section", uint32(no)))
 		}
 		if k.t.cfg.Arena.Guard().Wait(ctx) != nil {
@@ -154,7 +154,7 @@ func (k *manager) released(rel *release) {
 		return
 	}
 	if k.t.cfg.Bugs.ReleaseBeforeClose {
-		k.t.sections[rel.sec].shut()
+		k.t.sections[rel.sec].shut(Closing)
 	}
 	log.Debug("section released", zap.Uint64("keys", rel.packed))
 	k.t.cfg.Count.Released.Add(1)

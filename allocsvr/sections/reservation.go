@@ -227,7 +227,7 @@ func (e *Reservation) publish(res state.OpResult) {
 	defer tok.Exit()
 	cell, err := e.sec.t.cfg.Arena.Ensure(e.key)
 	if err != nil {
-		e.fail = ensureFailure(err)
+		e.fail = ArenaFailure(err)
 		return
 	}
 	_, bound, _ := cell.Load()
@@ -242,11 +242,15 @@ func (e *Reservation) publish(res state.OpResult) {
 	}
 }
 
-func ensureFailure(err error) *status.Failure {
+// ArenaFailure explains why the arena has taken no key or request ID. It returns nil for nil.
+func ArenaFailure(err error) *status.Failure {
+	if err == nil {
+		return nil
+	}
 	if full, ok := errors.AsType[*region.FullError](err); ok {
 		return status.Refusef(seqpb.Code_CODE_BUSY, "%v", full)
 	}
-	// The section was closed or the arena was reset concurrently.
+	// The section was closed or the arena was reset concurrently, so the caller must ask the new owner.
 	return status.Refusef(seqpb.Code_CODE_NOT_OWNER, "%v", err)
 }
 

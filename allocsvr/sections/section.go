@@ -316,9 +316,9 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Reservation) (Wait, *sta
 	cell, err := t.cfg.Arena.Ensure(k)
 	if err != nil {
 		if _, ok := errors.AsType[*region.FullError](err); ok {
-			return Wait{Room: true, Late: ensureFailure(err)}, nil
+			return Wait{Room: true, Late: ArenaFailure(err)}, nil
 		}
-		return Wait{}, ensureFailure(err)
+		return Wait{}, ArenaFailure(err)
 	}
 	cur, bound, closed := cell.Load()
 	if h, ok := sec.gap(k); ok {
