@@ -34,8 +34,7 @@ type Config struct {
 // they need free memory or a key that is being evicted.
 type Evicter struct {
 	cfg  Config
-	stop context.CancelFunc
-	done chan struct{}
+	stop func()
 	wake chan struct{} // capacity 1; signaled when a request needs arena space
 
 	// stopWaiting ends the wait at the node's throttle.
@@ -75,20 +74,13 @@ const (
 
 // Start starts the eviction goroutine, which runs until Close.
 func Start(cfg Config) *Evicter {
-	ctx, stop := context.WithCancel(context.Background())
-	v := &Evicter{
-		cfg: cfg, stop: stop, done: make(chan struct{}), wake: make(chan struct{}, 1),
-		pace: newPace(cfg.IdleAfter), begun: time.Now(),
-	}
-	go v.run(ctx)
+	v := &Evicter{cfg: cfg, wake: make(chan struct{}, 1), pace: newPace(cfg.IdleAfter), begun: time.Now()}
+	v.stop = notify.Background(context.Background(), v.run)
 	return v
 }
 
 // Close stops the goroutine. Evictions that have started are not undone.
-func (v *Evicter) Close() {
-	v.stop()
-	<-v.done
-}
+func (v *Evicter) Close() { v.stop() }
 
 // MakeRoom wakes the evicter to free arena space for waiting requests.
 func (v *Evicter) MakeRoom() {
@@ -99,7 +91,6 @@ func (v *Evicter) MakeRoom() {
 }
 
 func (v *Evicter) run(ctx context.Context) {
-	defer close(v.done)
 	tick := stepEvery
 	if idle := v.cfg.IdleAfter; idle > 0 {
 		tick = max(min(tick, idle/16), time.Millisecond)

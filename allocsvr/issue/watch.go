@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/keywatch"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -46,7 +47,7 @@ func (w *watches) enter(s *Issuer) *monitor {
 	}
 	m = newMonitor(s)
 	w.monitor.Store(m)
-	m.start()
+	m.stop = notify.Background(context.Background(), m.index.Run, m.run)
 	return m
 }
 

@@ -47,8 +47,7 @@ var (
 type monitor struct {
 	s     *Issuer
 	index *keywatch.Index
-	end   context.CancelFunc
-	wg    sync.WaitGroup
+	stop  func()
 
 	// These fields are the state at the last look, and belong to the monitor's goroutine. No section
 	// returns to an earlier state, and no space either, so a comparison misses nothing.
@@ -88,18 +87,6 @@ func newMonitor(s *Issuer) *monitor {
 		Throttle: t.Throttle(), Watched: &s.cfg.Count.Watched,
 	})
 	return m
-}
-
-func (m *monitor) start() {
-	ctx, end := context.WithCancel(context.Background())
-	m.end = end
-	m.wg.Go(func() { m.index.Run(ctx) })
-	m.wg.Go(func() { m.run(ctx) })
-}
-
-func (m *monitor) stop() {
-	m.end()
-	m.wg.Wait()
 }
 
 func (m *monitor) noteMoved(ranges []sets.Range) {
@@ -192,13 +179,7 @@ func (m *monitor) runFeed(ctx context.Context, wanted bool) {
 		m.stopFeed = nil
 	}
 	if wanted && m.stopFeed == nil {
-		ctx, end := context.WithCancel(ctx)
-		var feed sync.WaitGroup
-		feed.Go(func() { m.followFeed(ctx) })
-		m.stopFeed = func() {
-			end()
-			feed.Wait()
-		}
+		m.stopFeed = notify.Background(ctx, m.followFeed)
 	}
 }
 

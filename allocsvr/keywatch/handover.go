@@ -4,65 +4,39 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // Handover lets a node that is about to stop serve its streams until their clients have moved them.
 type Handover struct {
-	// leaving is closed when the handover begins, and moved when no stream is left after that.
-	leaving, moved chan struct{}
-
-	mu      sync.Mutex
-	begun   bool
-	streams int
+	// leaving is closed when the handover begins.
+	leaving chan struct{}
+	begin   sync.Once
+	streams *notify.InFlight
 }
 
 // NewHandover returns one that has not begun.
 func NewHandover() *Handover {
-	return &Handover{leaving: make(chan struct{}), moved: make(chan struct{})}
+	return &Handover{leaving: make(chan struct{}), streams: notify.NewInFlight()}
 }
 
 // Enter counts a stream whose client moves it when leaving is closed, until exit is called. If the handover
 // has begun, leaving is nil and the stream does not count.
 func (h *Handover) Enter() (leaving <-chan struct{}, exit func()) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.begun {
+	if h.Begun() || !h.streams.Enter() {
 		return nil, func() {}
 	}
-	h.streams++
-	return h.leaving, func() {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.streams--
-		if h.begun && h.streams == 0 {
-			close(h.moved)
-		}
-	}
+	return h.leaving, h.streams.Leave
 }
 
 // Begun reports whether Run has been called.
-func (h *Handover) Begun() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.begun
-}
+func (h *Handover) Begun() bool { return notify.Closed(h.leaving) }
 
 // Run tells the streams to move, and waits for that for at most the given time.
 func (h *Handover) Run(ctx context.Context, patience time.Duration) {
-	h.mu.Lock()
-	if !h.begun {
-		h.begun = true
-		close(h.leaving)
-	}
-	streams := h.streams
-	h.mu.Unlock()
-	if streams == 0 {
-		return
-	}
+	h.begin.Do(func() { close(h.leaving) })
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	select {
-	case <-h.moved:
-	case <-ctx.Done():
-	}
+	h.streams.Close(ctx)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/changefeed"
@@ -67,13 +66,7 @@ func (s *subscription) startReplay(from *seqpb.WatchPosition) {
 	if !s.historyHolds() {
 		r.lost, after = true, 0 // New changes still need not wait for the reads.
 	}
-	ctx, end := context.WithCancel(s.to.Context())
-	var reading sync.WaitGroup
-	reading.Go(func() { readPages(ctx, s.x.cfg.Feed, after, r.pages) })
-	r.stop = func() {
-		end()
-		reading.Wait()
-	}
+	r.stop = notify.Background(s.to.Context(), func(ctx context.Context) { readPages(ctx, s.x.cfg.Feed, after, r.pages) })
 }
 
 func (s *subscription) stopReplay() {

@@ -136,9 +136,8 @@ type Queue struct {
 	// answered holds the batches whose replies the sender has yet to handle.
 	answered []*batch
 
-	wake   chan struct{} // signaled on a submission or a reply
-	cancel context.CancelFunc
-	done   chan struct{}
+	wake chan struct{} // signaled on a submission or a reply
+	stop func()
 }
 
 // NewQueue starts a queue.
@@ -156,10 +155,9 @@ func NewQueue(cfg QueueConfig) *Queue {
 	if cfg.Settled == nil {
 		cfg.Settled = func() {}
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	q := &Queue{cfg: cfg, wake: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{})}
+	q := &Queue{cfg: cfg, wake: make(chan struct{}, 1)}
 	q.throttle = cfg.Executor.bulkThrottle()
-	go (&sender{Queue: q}).run(ctx)
+	q.stop = notify.Background(context.Background(), (&sender{Queue: q}).run)
 	return q
 }
 
@@ -225,8 +223,7 @@ func (q *Queue) Close() {
 	q.mu.Lock()
 	q.closed = true
 	q.mu.Unlock()
-	q.cancel()
-	<-q.done
+	q.stop()
 }
 
 // due reports whether a batch should be sent now, and whether any release operations are queued. If

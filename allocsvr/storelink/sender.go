@@ -50,7 +50,6 @@ type sender struct {
 // batch: without a leader the depth is 0, and the batches wait for the next one. Only an item's
 // Fill can withdraw it.
 func (s *sender) run(ctx context.Context) {
-	defer close(s.done)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {

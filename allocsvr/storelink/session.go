@@ -14,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/lease"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/wire/commitstream"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -126,7 +127,7 @@ type Session struct {
 	mu       sync.Mutex
 	link     *link          // nil while there is no leader
 	linkedAt time.Time      // when link last changed
-	changed  chan struct{}  // closed and replaced whenever link changes
+	changed  *notify.Signal // given whenever link changes
 	seq      terms.BatchSeq // sequence number of the last batch sent
 
 	events           chan event
@@ -159,7 +160,7 @@ func NewSession(cfg Config) *Session {
 	s := &Session{
 		cfg:              cfg,
 		log:              cfg.Logger,
-		changed:          make(chan struct{}),
+		changed:          notify.NewSignal(),
 		events:           make(chan event, 16),
 		recheckBootstrap: make(chan struct{}, 1),
 		done:             make(chan struct{}),
@@ -264,8 +265,7 @@ func (s *Session) setLink(k *link) {
 		return
 	}
 	s.link, s.linkedAt = k, time.Now()
-	close(s.changed)
-	s.changed = make(chan struct{})
+	s.changed.Give()
 }
 
 // ErrNoLeader means that no store leader is currently known.
@@ -274,7 +274,7 @@ var ErrNoLeader = errors.New("no leader of the store group is reachable")
 func (s *Session) linkNow() (*link, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.link, s.changed
+	return s.link, s.changed.Wait()
 }
 
 // checkRefusal converts a store's rejection to an error, and reconnects if the rejection requires
