@@ -22,8 +22,8 @@ import (
 type backend struct{ s *Server }
 
 type scratch struct {
-	asks  []Ask
-	reads []Read
+	asks  []issue.Ask
+	reads []issue.Read
 }
 
 func scratchOf(r *dispatch.Request) *scratch {
@@ -122,10 +122,8 @@ func (b backend) Alloc(r *dispatch.Request) error {
 		if c := sv.issuer.StartCold(asks, cold, b.timeout(r)); c != nil {
 			r.Deferred = &deferredAlloc{c, items, asks}
 		}
-	case r.Partial:
-		sv.issuer.AllocSome(r.Context(), asks, cold, b.timeout(r))
 	default:
-		sv.issuer.AllocCold(r.Context(), asks, cold, b.timeout(r))
+		sv.issuer.AllocCold(r.Context(), asks, cold, b.timeout(r), r.Partial)
 	}
 	for i := range items {
 		finishAlloc(&items[i], &asks[i])
@@ -147,7 +145,7 @@ func (b backend) leaderAllocAddr(sv *serving) string {
 	return ""
 }
 
-func finishAlloc(it *dispatch.Item, a *Ask) {
+func finishAlloc(it *dispatch.Item, a *issue.Ask) {
 	switch {
 	case a.Err == nil && a.First != 0:
 		it.Finish(nil)
@@ -164,7 +162,7 @@ func finishAlloc(it *dispatch.Item, a *Ask) {
 type deferredAlloc struct {
 	*issue.Cold
 	items []dispatch.Item
-	asks  []Ask
+	asks  []issue.Ask
 }
 
 func (d *deferredAlloc) Park(report func(answered []int, done bool)) {
@@ -187,7 +185,7 @@ func (b backend) Current(r *dispatch.Request) error {
 	}
 	if len(r.Items) == 1 && !r.CanWait() { // Fast path for a single-key Redis GET.
 		if it := &r.Items[0]; it.Pending() && sv.Serves(it.Key) {
-			read := [1]Read{{Key: it.Key}}
+			read := [1]issue.Read{{Key: it.Key}}
 			if sv.issuer.ReadReady(read[:]) == nil {
 				it.Value, it.Presence = read[0].Value, read[0].Presence
 				it.Finish(read[0].Err)
@@ -199,7 +197,7 @@ func (b backend) Current(r *dispatch.Request) error {
 	reads := slices.Grow(sc.reads[:0], len(r.Items))
 	for i := range r.Items {
 		if it := &r.Items[i]; runnable(it, spaces) {
-			reads = append(reads, Read{Key: it.Key})
+			reads = append(reads, issue.Read{Key: it.Key})
 		}
 	}
 	sc.reads = reads
@@ -233,7 +231,7 @@ func awaitStores(r *dispatch.Request, sv *serving, keys int, witness *dispatch.I
 
 // awaitReads waits until the reads with the given indexes may go to the stores. Otherwise it fails them
 // and returns false. reads has an entry for each pending item.
-func awaitReads(r *dispatch.Request, sv *serving, reads []Read, indexes []int) bool {
+func awaitReads(r *dispatch.Request, sv *serving, reads []issue.Read, indexes []int) bool {
 	key := reads[indexes[0]].Key
 	witness := slices.IndexFunc(r.Items, func(it dispatch.Item) bool { return it.Pending() && it.Key == key })
 	err := awaitStores(r, sv, len(indexes), &r.Items[witness])
@@ -261,10 +259,10 @@ func (b backend) Advance(r *dispatch.Request) error {
 	if err != nil || !r.CanWait() {
 		return err
 	}
-	asks := make([]Advance, 0, len(r.Items))
+	asks := make([]issue.Advance, 0, len(r.Items))
 	for i := range r.Items {
 		if it := &r.Items[i]; runnable(it, sv.Spaces()) {
-			asks = append(asks, Advance{Key: it.Key, To: it.To, IfNone: it.IfNone, Issued: it.Issued})
+			asks = append(asks, issue.Advance{Key: it.Key, To: it.To, IfNone: it.IfNone, Issued: it.Issued})
 		}
 	}
 	if len(asks) < admission.AdvanceKeys {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/clock"
@@ -51,14 +52,14 @@ func warmServer(b testing.TB, uids int, change ...func(*Config)) *Server {
 }
 
 func BenchmarkAllocOne(b *testing.B) {
-	benchUniform(b, 1, func(s *Server, asks []Ask) (err error) {
+	benchUniform(b, 1, func(s *Server, asks []issue.Ask) (err error) {
 		_, err = s.Local().AllocOne(context.Background(), asks[0].Key, 1, nil)
 		return err
 	})
 }
 
 func BenchmarkAllocEach(b *testing.B) {
-	benchUniform(b, 1000, func(s *Server, asks []Ask) error {
+	benchUniform(b, 1000, func(s *Server, asks []issue.Ask) error {
 		s.Local().AllocEach(context.Background(), asks, time.Second)
 		return asks[0].Err
 	})
@@ -66,7 +67,7 @@ func BenchmarkAllocEach(b *testing.B) {
 
 // benchUniform benchmarks batches of random keys, from one and from two goroutines. One iteration
 // is one key.
-func benchUniform(b *testing.B, batch int, call func(s *Server, asks []Ask) error) {
+func benchUniform(b *testing.B, batch int, call func(s *Server, asks []issue.Ask) error) {
 	const keysMax = 1 << 20
 	s := warmServer(b, keysMax)
 	for _, c := range []struct{ keys, goroutines int }{{1 << 10, 1}, {1 << 10, 2}, {keysMax, 1}, {keysMax, 2}} {
@@ -76,10 +77,10 @@ func benchUniform(b *testing.B, batch int, call func(s *Server, asks []Ask) erro
 			for range goroutines {
 				wg.Go(func() {
 					rng := rand.New(rand.NewPCG(1, rand.Uint64()))
-					asks := make([]Ask, batch)
+					asks := make([]issue.Ask, batch)
 					for range b.N / goroutines / batch {
 						for i := range asks {
-							asks[i] = Ask{Key: uid(rng.Uint64() % keys), N: 1}
+							asks[i] = issue.Ask{Key: uid(rng.Uint64() % keys), N: 1}
 						}
 						if err := call(s, asks); err != nil {
 							b.Error(err)
@@ -137,9 +138,9 @@ func TestSingleKeyRequestMakesNoHeapAllocation(t *testing.T) {
 
 func TestBatchRequestMakesNoHeapAllocation(t *testing.T) {
 	s := warmServer(t, 64)
-	asks := make([]Ask, 64)
+	asks := make([]issue.Ask, 64)
 	for i := range asks {
-		asks[i] = Ask{Key: uid(uint64(i)), N: 1}
+		asks[i] = issue.Ask{Key: uid(uint64(i)), N: 1}
 	}
 	if n := testing.AllocsPerRun(1000, func() {
 		s.Local().AllocEach(context.Background(), asks, time.Second)
@@ -155,7 +156,7 @@ func TestBatchRequestMakesNoHeapAllocation(t *testing.T) {
 
 func TestInvalidKeyDoesNotFailRestOfInProcessBatch(t *testing.T) {
 	s := warmServer(t, 1)
-	asks := []Ask{{Key: uid(0), N: 2}, {Key: uid(0), N: 0}, {Key: uid(7), N: 1}, {Key: uid(0), N: 3}, {Key: terms.Key{Space: 99}, N: 1}}
+	asks := []issue.Ask{{Key: uid(0), N: 2}, {Key: uid(0), N: 0}, {Key: uid(7), N: 1}, {Key: uid(0), N: 3}, {Key: terms.Key{Space: 99}, N: 1}}
 	s.Local().AllocEach(context.Background(), asks, time.Second)
 	for i, want := range []terms.Seq{2, 0, 1, 4, 0} {
 		if a := asks[i]; a.First != want || (want == 0) != (a.Err != nil) {

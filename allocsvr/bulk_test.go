@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -15,12 +16,12 @@ import (
 func TestBulkWorkShrinksWhileCallersWait(t *testing.T) {
 	const keys = 8000
 	importAll := func(t *testing.T, a *node) {
-		asks := make([]Advance, keys)
+		asks := make([]issue.Advance, keys)
 		for i := range asks {
-			asks[i] = Advance{Key: uid(uint64(i)), To: 50}
+			asks[i] = issue.Advance{Key: uid(uint64(i)), To: 50}
 		}
 		a.AdvanceEach(context.Background(), asks, time.Second)
-		if slices.ContainsFunc(asks, func(a Advance) bool { return a.Err != nil || a.Now != 50 }) {
+		if slices.ContainsFunc(asks, func(a issue.Advance) bool { return a.Err != nil || a.Now != 50 }) {
 			t.Error("the import is incomplete")
 		}
 	}
@@ -62,9 +63,9 @@ func TestImportThatWaitsForAMigrationHoldsUpNoOther(t *testing.T) {
 		settle()
 		a.take(t, uid(1<<30), 1)
 		advance := func(first uint64, timeout time.Duration) error {
-			asks := make([]Advance, admission.BusyKeys)
+			asks := make([]issue.Advance, admission.BusyKeys)
 			for i := range asks {
-				asks[i] = Advance{Key: uid(first + uint64(i)), To: 50}
+				asks[i] = issue.Advance{Key: uid(first + uint64(i)), To: 50}
 			}
 			a.AdvanceEach(context.Background(), asks, timeout)
 			return asks[0].Err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -31,9 +32,9 @@ func TestKeyAtMaximumValueDoesNotFailOtherWaitingKeys(t *testing.T) {
 		var wg sync.WaitGroup
 		for n := range uint64(requests) {
 			wg.Go(func() {
-				asks := make([]Ask, each)
+				asks := make([]issue.Ask, each)
 				for i := range asks {
-					asks[i] = Ask{Key: uidOf(n*each + uint64(i)), N: 1}
+					asks[i] = issue.Ask{Key: uidOf(n*each + uint64(i)), N: 1}
 				}
 				a.Local().AllocEach(context.Background(), asks, 5*time.Second)
 				wrong := 0

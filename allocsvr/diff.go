@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -12,10 +13,10 @@ import (
 // whose readers have missed nothing, or are known to be past the key's gaps.
 func (b backend) diff(r *dispatch.Request, sv *serving) {
 	spaces := sv.Spaces()
-	items, reads, last := make([]*dispatch.Item, 0, len(r.Items)), make([]Read, 0, len(r.Items)), make([]terms.Seq, 0, len(r.Items))
+	items, reads, last := make([]*dispatch.Item, 0, len(r.Items)), make([]issue.Read, 0, len(r.Items)), make([]terms.Seq, 0, len(r.Items))
 	for i := range r.Items {
 		if it := &r.Items[i]; runnable(it, spaces) {
-			items, reads, last = append(items, it), append(reads, Read{Key: it.Key}), append(last, it.Last)
+			items, reads, last = append(items, it), append(reads, issue.Read{Key: it.Key}), append(last, it.Last)
 		}
 	}
 	cold := b.toAwait(r, sv, sv.issuer.ReadReady(reads), func(i int) terms.Key { return reads[i].Key }, func(i int) { reads[i].Err = errSkipped })

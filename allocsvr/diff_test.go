@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -67,7 +68,7 @@ func (s *storeReads) want(t *testing.T, requestsMax, keys, gapsRequests int64) {
 // bootWithGaps gives the uids 1 and 2 the gap 1..50. Uid 1 then issues 5 numbers, and is in memory.
 func bootWithGaps(r *rig, reads *storeReads, change ...func(*Config)) *node {
 	a := r.boot("a1", append(change, reads.count)...)
-	a.AdvanceEach(r.t.Context(), []Advance{{Key: uid(1), To: 50}, {Key: uid(2), To: 50}}, time.Second)
+	a.AdvanceEach(r.t.Context(), []issue.Advance{{Key: uid(1), To: 50}, {Key: uid(2), To: 50}}, time.Second)
 	a.take(r.t, uid(1), 5)
 	return a
 }
@@ -119,7 +120,7 @@ func TestRepeatedDiffNeedsNoStoreUntilTheKeyPassesAGap(t *testing.T) {
 		a.wantDiff(r.t, []uint64{1, 1}, []uint64{49, 50}, "[57 57] [1 0]")
 		reads.want(r.t, 1, 1, 0)
 
-		a.advance(r.t, Advance{Key: uid(1), To: 70})
+		a.advance(r.t, issue.Advance{Key: uid(1), To: 70})
 		a.take(r.t, uid(1), 1)
 		a.wantDiff(r.t, []uint64{1}, []uint64{57}, "[71] [13]")
 	})
@@ -130,7 +131,7 @@ func TestDiffForgetsAReadThatAnAdvanceHasOvertaken(t *testing.T) {
 		reads := &storeReads{}
 		a := bootWithGaps(r, reads)
 		reads.beforeReply.Store(new(func() {
-			a.advance(r.t, Advance{Key: uid(1), To: 70})
+			a.advance(r.t, issue.Advance{Key: uid(1), To: 70})
 			a.take(r.t, uid(1), 1)
 		}))
 		a.wantDiff(r.t, []uint64{1}, []uint64{50}, "[55] [0]")
@@ -143,7 +144,7 @@ func TestDiffCountsAGapThatAKeyPassedDuringItsRead(t *testing.T) {
 		reads := &storeReads{}
 		a := bootWithGaps(r, reads)
 		reads.beforeReply.Store(new(func() {
-			a.advance(r.t, Advance{Key: uid(3), To: 70})
+			a.advance(r.t, issue.Advance{Key: uid(3), To: 70})
 			a.take(r.t, uid(3), 1)
 		}))
 		a.wantDiff(r.t, []uint64{3}, []uint64{0}, "[71] [70]")

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -26,9 +27,9 @@ func inExactRig(t *testing.T, f func(t *testing.T, a, b *node)) {
 
 // evictGeneratedIDs allocates on other keys than uid 1.
 func (n *node) evictGeneratedIDs() {
-	asks := make([]Ask, 3000)
+	asks := make([]issue.Ask, 3000)
 	for i := range asks {
-		asks[i] = Ask{Key: uid(uint64(2 + i)), N: 1}
+		asks[i] = issue.Ask{Key: uid(uint64(2 + i)), N: 1}
 	}
 	n.Local().AllocEach(context.Background(), asks, time.Second)
 }
@@ -56,7 +57,7 @@ func TestNodesOwnResendOfAnEvictedIDHasAnUnknownResult(t *testing.T) {
 			a.net.Cut(false)
 			a.net.Break()
 		})
-		asks := []Ask{{Key: uid(1), N: 1}}
+		asks := []issue.Ask{{Key: uid(1), N: 1}}
 		a.Local().AllocEach(t.Context(), asks, time.Minute)
 		if failureOf(asks[0].Err).Code != seqpb.Code_CODE_UNKNOWN_RESULT {
 			t.Errorf("got %+v, %v", asks[0].Result, asks[0].Err)

@@ -8,14 +8,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// These types are the requests and results of in-process calls. An Ask allocates numbers for one
-// key, and a Read gets a key's last number.
-type (
-	Ask    = issue.Ask
-	Result = issue.Result
-	Read   = issue.Read
-)
-
 // Local is the in-process API of a Server. Callers build their keys with terms.Space.
 type Local struct{ s *Server }
 
@@ -25,11 +17,11 @@ func (s *Server) Local() Local { return Local{s} }
 // AllocOne issues n consecutive numbers for one key. The error is always a *status.Failure, even if
 // the arguments are invalid or the node is not serving. The call waits until ctx's deadline, and no
 // longer than Config.MaxWait.
-func (l Local) AllocOne(ctx context.Context, key terms.Key, n uint32, requestID *[issue.IDBytes]byte) (Result, error) {
+func (l Local) AllocOne(ctx context.Context, key terms.Key, n uint32, requestID *[issue.IDBytes]byte) (issue.Result, error) {
 	if _, err := l.s.awaitServing(func() context.Context { return ctx }, l.s.cfg.MaxWait); err != nil {
-		return Result{}, err
+		return issue.Result{}, err
 	}
-	asks := [1]Ask{{Key: key, N: n, ID: requestID}}
+	asks := [1]issue.Ask{{Key: key, N: n, ID: requestID}}
 	l.AllocEach(ctx, asks[:], l.s.cfg.MaxWait)
 	return asks[0].Result, asks[0].Err
 }
@@ -37,7 +29,7 @@ func (l Local) AllocOne(ctx context.Context, key terms.Key, n uint32, requestID 
 // AllocEach sets the result or error of every Ask. A key that appears twice gets its numbers in
 // slice order. Keys that need a range reservation wait concurrently, up to the given timeout. The
 // other keys cause no heap allocation.
-func (l Local) AllocEach(ctx context.Context, asks []Ask, wait time.Duration) {
+func (l Local) AllocEach(ctx context.Context, asks []issue.Ask, wait time.Duration) {
 	if sv := l.admit(asks); sv != nil {
 		sv.issuer.Alloc(ctx, asks, min(wait, l.s.cfg.MaxWait))
 	}
@@ -45,18 +37,18 @@ func (l Local) AllocEach(ctx context.Context, asks []Ask, wait time.Duration) {
 
 // admit validates the request and sets Err on each invalid Ask. It returns nil if it rejects all of
 // them because of a request-level error.
-func (l Local) admit(asks []Ask) *serving {
+func (l Local) admit(asks []issue.Ask) *serving {
 	sv, err := l.servingFor(len(asks))
 	for i := range asks {
 		a := &asks[i]
-		if a.Result, a.Err = (Result{}), err; err == nil {
+		if a.Result, a.Err = (issue.Result{}), err; err == nil {
 			a.Err = sv.check(a)
 		}
 	}
 	return sv
 }
 
-func (v *serving) check(a *Ask) error {
+func (v *serving) check(a *issue.Ask) error {
 	switch {
 	case a.N == 0 || a.N > v.cfg.MaxN:
 		return invalid("count %d is outside [1, %d]", a.N, v.cfg.MaxN)

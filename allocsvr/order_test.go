@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -29,9 +30,9 @@ func TestRepeatedKeyIsNumberedInOrderAroundASwitch(t *testing.T) {
 							}
 							settle()
 						}
-						asks := make([]Ask, len(withID))
+						asks := make([]issue.Ask, len(withID))
 						for i := range asks {
-							asks[i] = Ask{Key: uid(1), N: 1}
+							asks[i] = issue.Ask{Key: uid(1), N: 1}
 							if withID[i] == '1' {
 								asks[i].ID = &[requestIDBytes]byte{1, byte(round), byte(i)}
 							}

@@ -6,13 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestNonBlockingCallsAnswerOnlyKeysInMemory(t *testing.T) {
 	s := warmServer(t, 1)
-	asks := []Ask{{Key: uid(0), N: 2}, {Key: uid(7), N: 1}, {Key: uid(0), N: 1}, {Key: uid(0), N: 0}, {Key: uid(7), N: 5}}
+	asks := []issue.Ask{{Key: uid(0), N: 2}, {Key: uid(7), N: 1}, {Key: uid(0), N: 1}, {Key: uid(0), N: 0}, {Key: uid(7), N: 5}}
 	issuer := s.Local().admit(asks).issuer
 	if cold := issuer.AllocReady(asks); !slices.Equal(cold, []int{1, 4}) {
 		t.Errorf("%v would wait", cold)
@@ -22,12 +23,12 @@ func TestNonBlockingCallsAnswerOnlyKeysInMemory(t *testing.T) {
 			t.Errorf("ask %d: %+v", i, a)
 		}
 	}
-	late := []Ask{asks[1], asks[4]}
+	late := []issue.Ask{asks[1], asks[4]}
 	s.Local().AllocEach(context.Background(), late, time.Second)
 	if late[0].First != 1 || late[1].First != 2 || late[0].Err != nil || late[1].Err != nil {
 		t.Errorf("in the end: %+v", late)
 	}
-	reads := []Read{{Key: uid(0)}, {Key: uid(8)}, {Key: uid(7)}}
+	reads := []issue.Read{{Key: uid(0)}, {Key: uid(8)}, {Key: uid(7)}}
 	if cold := issuer.ReadReady(reads); !slices.Equal(cold, []int{1}) || reads[0].Value != 4 || reads[2].Value != 6 {
 		t.Errorf("%v would wait: %+v", cold, reads)
 	}
@@ -38,10 +39,10 @@ func TestNonBlockingCallsAnswerOnlyKeysInMemory(t *testing.T) {
 func TestRepeatedNewKeysGetNumbersInRequestOrder(t *testing.T) {
 	s := warmServer(t, 1)
 	const keys = 200
-	var asks []Ask
+	var asks []issue.Ask
 	for range 3 {
 		for k := range keys {
-			asks = append(asks, Ask{Key: uid(uint64(1000 + k)), N: 1})
+			asks = append(asks, issue.Ask{Key: uid(uint64(1000 + k)), N: 1})
 		}
 	}
 	if n := len(s.Local().admit(asks).issuer.AllocReady(asks)); n != len(asks) {
@@ -60,9 +61,9 @@ func TestNonBlockingCallsDoNotAllocateMemory(t *testing.T) {
 		t.Skip("the race detector has pools forget what they were given")
 	}
 	s := warmServer(t, 64)
-	asks, reads := make([]Ask, 64), make([]Read, 64)
+	asks, reads := make([]issue.Ask, 64), make([]issue.Read, 64)
 	for i := range asks {
-		asks[i], reads[i] = Ask{Key: uid(uint64(i)), N: 1}, Read{Key: uid(uint64(i))}
+		asks[i], reads[i] = issue.Ask{Key: uid(uint64(i)), N: 1}, issue.Read{Key: uid(uint64(i))}
 	}
 	if n := testing.AllocsPerRun(1000, func() {
 		if len(s.Local().admit(asks).issuer.AllocReady(asks)) != 0 || len(s.serving.Load().issuer.ReadReady(reads)) != 0 {

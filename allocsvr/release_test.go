@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -19,9 +20,9 @@ func TestHandoverSucceedsAfterSomeKeysMigratedAway(t *testing.T) {
 				inRig(t, storetest.Config{}, func(r *rig) {
 					a, b := bootPair(r)
 					a.take(t, uid(1), 57) // a key in the migrating range
-					asks := make([]Ask, others)
+					asks := make([]issue.Ask, others)
 					for i := range asks { // keys in the same section but outside the range
-						asks[i] = Ask{Key: uid(uint64(8+8*(i/256))<<8 | uint64(i%256)), N: 7}
+						asks[i] = issue.Ask{Key: uid(uint64(8+8*(i/256))<<8 | uint64(i%256)), N: 7}
 					}
 					a.Local().AllocEach(context.Background(), asks, 5*time.Second)
 					for i := range asks {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -154,7 +155,7 @@ func TestRetriedRequestReportsGapAgain(t *testing.T) {
 		b := r.boot("b1")
 		r.store.Assign("b1")
 		settle()
-		ask := func(n *node) Result {
+		ask := func(n *node) issue.Result {
 			t.Helper()
 			res, err := n.Local().AllocOne(context.Background(), uid(1), 2, rid(1))
 			if err != nil {

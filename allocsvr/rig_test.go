@@ -94,11 +94,11 @@ func (r *rig) boot(name string, change ...func(*Config)) *node {
 }
 
 // settle sleeps long enough for in-flight operations and prefetches to finish.
-func settle() { time.Sleep(2 * storelink.DefaultPrefetchDelay) }
+func settle() { time.Sleep(2 * storelink.PrefetchDelay) }
 
 func uid(u uint64) terms.Key { return terms.Key{Space: 1, Hi: u} }
 
-func (n *node) take(t *testing.T, k terms.Key, count uint32) Result {
+func (n *node) take(t *testing.T, k terms.Key, count uint32) issue.Result {
 	t.Helper()
 	r, err := n.Local().AllocOne(context.Background(), k, count, nil)
 	if err != nil {
@@ -137,7 +137,7 @@ func (s *Server) currentOne(ctx context.Context, key terms.Key) (terms.Seq, erro
 	if err != nil {
 		return 0, err
 	}
-	reads := []Read{{Key: key}}
+	reads := []issue.Read{{Key: key}}
 	sv.issuer.ReadCold(ctx, reads, sv.issuer.ReadReady(reads), s.cfg.MaxWait)
 	return reads[0].Value, reads[0].Err
 }
@@ -149,7 +149,7 @@ func (n *node) wantCurrent(t *testing.T, k terms.Key, want terms.Seq) {
 	}
 }
 
-func (s *Server) AdvanceEach(ctx context.Context, asks []Advance, wait time.Duration) {
+func (s *Server) AdvanceEach(ctx context.Context, asks []issue.Advance, wait time.Duration) {
 	sv, err := s.Local().servingFor(len(asks))
 	for i := range asks {
 		if err == nil && !sv.Spaces().Have(asks[i].Key) {

@@ -147,7 +147,7 @@ func Start(cfg Config) (_ *Server, err error) {
 		Stores: cfg.Stores, Dial: cfg.Dial, Handler: &leader{Server: s, previous: previous}, Clock: cfg.Clock, Logger: log, Jitter: cfg.Jitter,
 		RoutedStores: func() (string, []string) { return routedStores(s.hub.Load()) },
 		Resume:       previous,
-		Memory:       s.arena,
+		Arena:        s.arena,
 		ShortOfCPU:   s.admission.ShortOfCPU,
 		Bugs:         lease.Bugs{IgnoreLease: cfg.Bugs.IgnoreLease, ForgetRecoveries: cfg.Bugs.ForgetRecoveries},
 	})

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/dispatch"
-	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -64,6 +63,3 @@ func (s *Server) PipelineConfig() dispatch.Config {
 		LeaderFor:   func() time.Duration { return s.session.LeaderFor() },
 	}
 }
-
-// Advance is an in-process request to advance one key, together with its result.
-type Advance = issue.Advance

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -21,8 +22,8 @@ func TestRetryWithFreshIDSkipsNoNumberWhileOwnerLearnsOfSwitch(t *testing.T) {
 		owner.net.Break()
 		settle()
 		r.store.Apply(state.SetExact{Space: "uid", Exact: true, NowMS: time.Now().UnixMilli()})
-		attempt := func() Ask {
-			asks := []Ask{{Key: uid(1), N: 1, ID: &[requestIDBytes]byte{1}, FreshID: true}}
+		attempt := func() issue.Ask {
+			asks := []issue.Ask{{Key: uid(1), N: 1, ID: &[requestIDBytes]byte{1}, FreshID: true}}
 			owner.Local().AllocEach(context.Background(), asks, time.Second)
 			return asks[0]
 		}
@@ -48,7 +49,7 @@ func TestFreshIDIsNotServedFromMemoryJustAfterASwitchToOrdinary(t *testing.T) {
 		owner := r.boot("a1")
 		owner.wantNext(t, uid(1), 1)
 
-		asks := []Ask{{Key: uid(1), N: 1, ID: &[requestIDBytes]byte{1}, FreshID: true}}
+		asks := []issue.Ask{{Key: uid(1), N: 1, ID: &[requestIDBytes]byte{1}, FreshID: true}}
 		owner.Local().AllocEach(context.Background(), asks, time.Second)
 		if asks[0].Err == nil {
 			t.Fatalf("got %d, which a retry would not find", asks[0].First)
@@ -77,7 +78,7 @@ func TestConcurrentCopiesGetOneNumberDuringASwitch(t *testing.T) {
 			for _, startAt := range []time.Duration{0, delay / 2} {
 				copies.Go(func() {
 					time.Sleep(startAt)
-					asks := []Ask{{Key: uid(1), N: 1, ID: &[requestIDBytes]byte{1}}}
+					asks := []issue.Ask{{Key: uid(1), N: 1, ID: &[requestIDBytes]byte{1}}}
 					owner.Local().AllocEach(context.Background(), asks, time.Second)
 					if asks[0].Err != nil || asks[0].First != 2 {
 						t.Errorf("switch after %v: got %d, %v; want 2", switchAt, asks[0].First, asks[0].Err)

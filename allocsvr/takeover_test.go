@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/wire/commitstream"
@@ -85,7 +86,7 @@ func TestFirstCallAfterATakeoverMayExceedTheGrantAndBeRetried(t *testing.T) {
 		for u, count := range []uint32{1, 5000} {
 			for _, replayed := range []bool{false, true} {
 				got, err := b.Local().AllocOne(context.Background(), uid(uint64(u)), count, rid(1))
-				if want := (Result{First: 101, Count: count, GapFrom: 1, GapTo: 100, Replayed: replayed}); err != nil || got != want {
+				if want := (issue.Result{First: 101, Count: count, GapFrom: 1, GapTo: 100, Replayed: replayed}); err != nil || got != want {
 					t.Errorf("got %+v, %v; want %+v", got, err, want)
 				}
 			}
@@ -172,7 +173,7 @@ func TestTakeoverDoesNotLoadAKeyThatIsBeingReleased(t *testing.T) {
 		})
 		advancing.Store(true)
 		var calls sync.WaitGroup
-		calls.Go(func() { b.advance(t, Advance{Key: uid(0), To: 150}) })
+		calls.Go(func() { b.advance(t, issue.Advance{Key: uid(0), To: 150}) })
 		time.Sleep(200 * time.Millisecond) // A page is read while the advance waits.
 		calls.Go(func() {
 			if got, err := b.Local().AllocOne(context.Background(), uid(0), 1, nil); err != nil || got.First != 151 {
@@ -193,7 +194,7 @@ func TestLatePageRevivesNothingInASectionThatLeftAndReturned(t *testing.T) {
 		r.store.Move("c1", allSections...)
 		settle()
 		c.wantAfterGap(t, uid(0), 1, 100)
-		c.advance(t, Advance{Key: uid(0), To: 500})
+		c.advance(t, issue.Advance{Key: uid(0), To: 500})
 		r.store.Move("b1", allSections...)
 		settle()
 		close(deliver)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -17,18 +18,18 @@ func TestAllocationsReadsAndAdvancesWaitAlike(t *testing.T) {
 	const timeout, event = time.Second, 305 * time.Millisecond
 	calls := map[string]func(context.Context, *node) error{
 		"allocation": func(ctx context.Context, n *node) error {
-			asks := []Ask{{Key: uid(1), N: 1}}
+			asks := []issue.Ask{{Key: uid(1), N: 1}}
 			n.Local().AllocEach(ctx, asks, timeout)
 			return asks[0].Err
 		},
 		"read": func(ctx context.Context, n *node) error {
-			reads := []Read{{Key: uid(1)}}
+			reads := []issue.Read{{Key: uid(1)}}
 			issuer := n.serving.Load().issuer
 			issuer.ReadCold(ctx, reads, issuer.ReadReady(reads), timeout)
 			return reads[0].Err
 		},
 		"advance": func(ctx context.Context, n *node) error {
-			asks := []Advance{{Key: uid(1), To: 100}}
+			asks := []issue.Advance{{Key: uid(1), To: 100}}
 			n.AdvanceEach(ctx, asks, timeout)
 			return asks[0].Err
 		},
@@ -72,10 +73,10 @@ func TestAdvancesOfOneKeyAreAppliedInRequestOrder(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")
 		const keys, rounds = 50, 6
-		var asks []Advance
+		var asks []issue.Advance
 		for round := range terms.Seq(rounds) {
 			for k := range uint64(keys) {
-				asks = append(asks, Advance{Key: uid(k), To: 10 * (round + 1)})
+				asks = append(asks, issue.Advance{Key: uid(k), To: 10 * (round + 1)})
 			}
 		}
 		a.AdvanceEach(context.Background(), asks, time.Second)
@@ -116,8 +117,8 @@ func TestExactAllocationFailsPlainlyOnlyIfItWasNeverSent(t *testing.T) {
 				r.store.Apply(state.SetExact{Space: "uid", Exact: true, NowMS: time.Now().UnixMilli()})
 				a := r.boot("a1")
 				settle()
-				alloc := func(timeout time.Duration) Ask {
-					asks := []Ask{{Key: uid(1), N: 1, ID: &[requestIDBytes]byte{1}}}
+				alloc := func(timeout time.Duration) issue.Ask {
+					asks := []issue.Ask{{Key: uid(1), N: 1, ID: &[requestIDBytes]byte{1}}}
 					a.Local().AllocEach(context.Background(), asks, timeout)
 					return asks[0]
 				}

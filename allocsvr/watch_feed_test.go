@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/changefeed"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -206,7 +207,7 @@ func TestWatchOfAnExactSpaceReportsAnAdvanceAndSurvivesAHandover(t *testing.T) {
 		keys := reads.keys.Load()
 		r.store.Move("b1", allSections...)
 		time.Sleep(time.Second)
-		owner.advance(t, Advance{Key: uid(1), To: 500})
+		owner.advance(t, issue.Advance{Key: uid(1), To: 500})
 		w.until("the advance", func() bool { return w.values[0] == 500 })
 		if reads.keys.Load() != keys {
 			t.Error("the key was read again")
@@ -269,7 +270,7 @@ func TestWatchOfAnExactSpaceEndsWhenItsNodeIsCutOff(t *testing.T) {
 func TestWatchReportsTheFirstNumberAfterAGap(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
-		a.advance(t, Advance{Key: uid(1), To: 50})
+		a.advance(t, issue.Advance{Key: uid(1), To: 50})
 		w := a.watchAll(t, uid(1))
 		if got := a.take(t, uid(1), 1); got.GapTo != 50 {
 			t.Fatalf("got %+v", got)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cloudwego/kitex/pkg/streaming"
 
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -127,7 +128,7 @@ func TestWatchReportsAnAdvanceThatNoNumberFollows(t *testing.T) {
 		w.until("first values", func() bool { return len(w.values) == 2 })
 		for _, to := range []uint64{777, 999} {
 			for i := range uint32(2) {
-				a.advance(t, Advance{Key: uid(uint64(i)), To: terms.Seq(to)})
+				a.advance(t, issue.Advance{Key: uid(uint64(i)), To: terms.Seq(to)})
 				w.until("the advance", func() bool { return w.values[i] == to })
 			}
 		}

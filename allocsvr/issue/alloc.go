@@ -17,7 +17,7 @@ import (
 func (s *Issuer) Alloc(ctx context.Context, asks []Ask, timeout time.Duration) {
 	if cold := s.AllocReady(asks); len(cold) > 0 {
 		waiting := slices.Clone(asks) // copy, so that the caller's slice does not escape to the heap
-		s.AllocCold(ctx, waiting, cold, timeout)
+		s.AllocCold(ctx, waiting, cold, timeout, false)
 		copy(asks, waiting)
 	}
 }

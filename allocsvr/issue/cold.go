@@ -194,14 +194,11 @@ type Cold struct {
 
 // AllocCold completes the allocations at the given indexes, waiting for the stores up to the given
 // timeout. Allocations for the same key complete in order.
-func (s *Issuer) AllocCold(ctx context.Context, asks []Ask, cold []int, timeout time.Duration) {
-	s.start(asks, cold, timeout, false).await(ctx)
-}
-
-// AllocSome is like AllocCold, but returns as soon as any allocation completes. It suits a batch
-// that combines independent callers, because no caller then waits for the others.
-func (s *Issuer) AllocSome(ctx context.Context, asks []Ask, cold []int, timeout time.Duration) {
-	s.start(asks, cold, timeout, true).await(ctx)
+//
+// If partial is set, it returns as soon as any allocation completes. That suits a batch that combines
+// independent callers, because no caller then waits for the others.
+func (s *Issuer) AllocCold(ctx context.Context, asks []Ask, cold []int, timeout time.Duration, partial bool) {
+	s.start(asks, cold, timeout, partial).await(ctx)
 }
 
 // StartCold is the non-blocking form of AllocCold. It returns nil if all allocations completed

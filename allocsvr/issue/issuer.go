@@ -22,7 +22,6 @@
 package issue
 
 import (
-	"context"
 	"sync/atomic"
 	"time"
 
@@ -167,10 +166,3 @@ var errLeaseExpired = &status.Failure{Code: seqpb.Code_CODE_LEASE_EXPIRED, Messa
 
 // errReserving is returned to a caller that cannot wait for a range reservation.
 var errReserving = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "a range is being reserved; retry", Reserving: true}
-
-// expired is an already expired context, used for callers that do not wait.
-var expired = func() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 0)
-	cancel()
-	return ctx
-}()

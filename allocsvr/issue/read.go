@@ -110,12 +110,9 @@ func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, timeout
 		return
 	}
 	defer s.leave(len(reads))
-	j := &readJob{ctx: expired, reads: reads, read: read}
-	if timeout > 0 {
-		var cancel context.CancelFunc
-		j.ctx, cancel = context.WithTimeout(ctx, timeout)
-		defer cancel()
-	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	j := &readJob{ctx: ctx, reads: reads, read: read}
 	j.begin(s, j, newItems(cold, func(i int) terms.Key { return reads[i].Key }), timeout)
 	j.run(j.ctx)
 }

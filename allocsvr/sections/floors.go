@@ -168,7 +168,7 @@ func (t *Table) sendRecords(ctx context.Context, records []storelink.Item) {
 		}
 		err = t.cfg.Queue.SubmitPiece(piece, storelink.Prefetch, records[:piece.Keys])
 		if err != nil {
-			notify.Pause(ctx, storelink.DefaultRetryMax) // The queue is full of prefetches.
+			notify.Pause(ctx, storelink.RetryMax) // The queue is full of prefetches.
 			continue
 		}
 		records = records[piece.Keys:]

@@ -39,8 +39,8 @@ func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([
 	}
 	s.seq++
 	b := state.Batch{Session: l.id.Session, Incarnation: l.id.Incarnation, Seq: s.seq, Ops: ops}
-	s.cfg.Memory.Note(b.Session, arena.Progress{BatchSent: b.Seq})
-	b.Acked = s.cfg.Memory.Progress().BatchAcked
+	s.cfg.Arena.Note(b.Session, arena.Progress{BatchSent: b.Seq})
+	b.Acked = s.cfg.Arena.Progress().BatchAcked
 	if l.stream == nil || l.stream.ctx.Err() != nil {
 		l.stream = l.openStream()
 	}
@@ -82,7 +82,7 @@ func (s *Session) outcome(l *link, b *state.Batch, rep *seqpb.ExecuteReply) ([]s
 		if out.RequestsSinceMS != 0 {
 			s.requestsSince.Store(out.RequestsSinceMS)
 		}
-		s.cfg.Memory.Note(b.Session, arena.Progress{BatchAcked: b.Seq})
+		s.cfg.Arena.Note(b.Session, arena.Progress{BatchAcked: b.Seq})
 		return out.Results, nil
 	case state.RefusedOldBatch:
 		// The stores have already seen a later batch. A retry gets a higher sequence number.

@@ -28,7 +28,7 @@
 //     because the number of keys held already bounds them.
 //
 // An item that a caller waits for is sent immediately, and the leader combines batches. Prefetches
-// are collected until QueueConfig.PrefetchDelay has passed, PrefetchKeys are queued, or Hurry is
+// are collected until PrefetchDelay has passed, PrefetchKeys are queued, or Hurry is
 // called. No caller waits for them yet, and 1,000 keys in one Raft entry cost little more than one.
 // When callers share CPUs with the stores, 2,000 unbatched prefetches per second cut their
 // throughput by two thirds.

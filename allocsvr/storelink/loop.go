@@ -55,7 +55,7 @@ func (s *Session) post(ctx context.Context, e event) {
 func (s *Session) run(ctx context.Context) {
 	defer close(s.done)
 	m := newMachine(s.cfg.Peer, s.cfg.Stores, s.cfg.Resume, s.cfg.Bugs, s.cfg.Jitter)
-	m.number = s.cfg.Memory.Progress().Heartbeat
+	m.number = s.cfg.Arena.Progress().Heartbeat
 	l := loop{s: s, m: m, ctx: ctx, quietUntil: map[string]time.Duration{}}
 	defer l.finish()
 	s.wg.Go(func() { s.watchBootstrapIDs(ctx) })
@@ -137,14 +137,14 @@ func (l *loop) execute(acts []action) {
 			l.disconnect(a.gen)
 		case send:
 			if h := a.up.Hello; h != nil && h.ResumeSession != 0 {
-				p := l.s.cfg.Memory.Progress()
+				p := l.s.cfg.Arena.Progress()
 				h.BatchSent, h.BatchAcked, h.Heartbeat = uint64(p.BatchSent), uint64(p.BatchAcked), p.Heartbeat
 			}
 			l.send(a.gen, a.up)
 		case beat:
 			hb := &seqpb.Heartbeat{Number: a.number}
 			l.s.cfg.Handler.Load(hb)
-			l.s.cfg.Memory.Note(l.m.id.Session, arena.Progress{Heartbeat: a.number})
+			l.s.cfg.Arena.Note(l.m.id.Session, arena.Progress{Heartbeat: a.number})
 			l.send(a.gen, &seqpb.SessionUp{Heartbeat: hb})
 		case welcomed:
 			if !l.welcomed(a) {
@@ -237,8 +237,8 @@ func (l *loop) welcomed(a welcomed) bool {
 	l.s.mu.Lock()
 	// Skip one batch sequence number, so that the saved number is never 0. In a handshake, 0 means
 	// "unknown".
-	l.s.seq = max(l.s.seq, terms.BatchSeq(w.BatchSeq), l.s.cfg.Memory.Progress().BatchSent) + 1
-	l.s.cfg.Memory.Note(l.m.id.Session, arena.Progress{BatchSent: l.s.seq})
+	l.s.seq = max(l.s.seq, terms.BatchSeq(w.BatchSeq), l.s.cfg.Arena.Progress().BatchSent) + 1
+	l.s.cfg.Arena.Note(l.m.id.Session, arena.Progress{BatchSent: l.s.seq})
 	l.s.mu.Unlock()
 	l.s.setLink(&link{id: l.m.id, addr: a.addr, store: w.StoreId, conn: l.cur.conn, gen: a.gen, timeout: l.m.ttl, ctx: l.cur.ctx})
 	return true

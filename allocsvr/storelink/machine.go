@@ -1,6 +1,7 @@
 package storelink
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -405,10 +406,7 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome, version uint32) [
 	}
 	var out []action
 	if m.id.Session != 0 && terms.SessionID(w.Session) != m.id.Session {
-		reason := w.NotResumed
-		if reason == "" {
-			reason = fmt.Sprintf("store %s does not know the session", m.addr)
-		}
+		reason := cmp.Or(w.NotResumed, fmt.Sprintf("store %s does not know the session", m.addr))
 		out = append(out, m.lose(reason)...)
 	}
 	if err := state.CheckMinVersion(w.Set, version); err != nil {

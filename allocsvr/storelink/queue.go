@@ -81,10 +81,9 @@ type QueueConfig struct {
 	// QueueMax limits the queued urgent items and, separately, the queued prefetches.
 	QueueMax int
 	// Prefetches are sent after PrefetchDelay, or as soon as PrefetchKeys of them are queued.
-	PrefetchDelay time.Duration
-	PrefetchKeys  int
+	PrefetchKeys int
 	// RetryMin and RetryMax bound the back-off between failed batches.
-	RetryMin, RetryMax time.Duration
+	RetryMin time.Duration
 	// Jitter randomizes backoff delays. If it is nil, they are not randomized.
 	Jitter func(time.Duration) time.Duration
 	// MoreComing, if it is set, reports whether callers are in a queue for the CPU at this moment.
@@ -94,14 +93,14 @@ type QueueConfig struct {
 	Settled func()
 }
 
-// Default values for QueueConfig.
+// Default values for QueueConfig, and the limits that it cannot change.
 const (
-	DefaultBatchOps      = 4096
-	DefaultQueueMax      = 1 << 16
-	DefaultPrefetchDelay = 50 * time.Millisecond
-	DefaultPrefetchKeys  = 1000
-	DefaultRetryMin      = 10 * time.Millisecond
-	DefaultRetryMax      = 250 * time.Millisecond
+	DefaultBatchOps     = 4096
+	DefaultQueueMax     = 1 << 16
+	DefaultPrefetchKeys = 1000
+	DefaultRetryMin     = 10 * time.Millisecond
+	PrefetchDelay       = 50 * time.Millisecond
+	RetryMax            = 250 * time.Millisecond
 )
 
 // Stats holds a Queue's cumulative statistics.
@@ -144,10 +143,8 @@ type Queue struct {
 func NewQueue(cfg QueueConfig) *Queue {
 	cfg.BatchOps = cmp.Or(cfg.BatchOps, DefaultBatchOps)
 	cfg.QueueMax = cmp.Or(cfg.QueueMax, DefaultQueueMax)
-	cfg.PrefetchDelay = cmp.Or(cfg.PrefetchDelay, DefaultPrefetchDelay)
 	cfg.PrefetchKeys = cmp.Or(cfg.PrefetchKeys, DefaultPrefetchKeys)
 	cfg.RetryMin = cmp.Or(cfg.RetryMin, DefaultRetryMin)
-	cfg.RetryMax = cmp.Or(cfg.RetryMax, DefaultRetryMax)
 	cfg.Logger = cmp.Or(cfg.Logger, zap.NewNop())
 	if cfg.Jitter == nil {
 		cfg.Jitter = func(d time.Duration) time.Duration { return d }
@@ -238,7 +235,7 @@ func (q *Queue) due() (work, releases bool, wait time.Duration) {
 	if n == 0 {
 		return false, false, 0
 	}
-	wait = q.cfg.PrefetchDelay - time.Since(q.oldest)
+	wait = PrefetchDelay - time.Since(q.oldest)
 	return wait <= 0, false, wait
 }
 

@@ -174,8 +174,8 @@ func TestPrefetchesAreBatchedByDelayOrCount(t *testing.T) {
 			submit(t, q, Prefetch, &item{})
 		}
 		synctest.Sleep(time.Second)
-		if len(s.batches) != 1 || s.at[0].Sub(start) != DefaultPrefetchDelay {
-			t.Fatalf("%d batches, the first after %v; want 1 after %v", len(s.batches), s.at[0].Sub(start), DefaultPrefetchDelay)
+		if len(s.batches) != 1 || s.at[0].Sub(start) != PrefetchDelay {
+			t.Fatalf("%d batches, the first after %v; want 1 after %v", len(s.batches), s.at[0].Sub(start), PrefetchDelay)
 		}
 		start = time.Now()
 		for range 100 {

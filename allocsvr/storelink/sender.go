@@ -241,7 +241,7 @@ func (s *sender) retryLater(b *batch, err error) {
 	s.stats.Retries++
 	s.mu.Unlock()
 	if now := time.Now(); !now.Before(s.retryAt) { // Batches that fail together share one backoff.
-		retry := backoff.Policy{First: s.cfg.RetryMin, Longest: s.cfg.RetryMax}
+		retry := backoff.Policy{First: s.cfg.RetryMin, Longest: RetryMax}
 		s.retryAt = now.Add(s.cfg.Jitter(retry.Ceiling(s.pauses)))
 		s.pauses++
 	}

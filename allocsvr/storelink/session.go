@@ -53,8 +53,9 @@ type Config struct {
 	Dial         DialStore
 	// Resume identifies an existing session to continue. If its session ID is 0, a new session is
 	// registered.
-	Resume  Identity
-	Memory  Memory
+	Resume Identity
+	// Arena persists the session's latest batch and heartbeat numbers across process restarts.
+	Arena   *arena.Arena
 	Handler Handler
 	Clock   clock.Clock
 	Logger  *zap.Logger
@@ -64,12 +65,6 @@ type Config struct {
 	ShortOfCPU func() bool
 	// Bugs injects defects into the lease logic. Only tests may set it.
 	Bugs lease.Bugs
-}
-
-// Memory persists the session's latest batch and heartbeat numbers across process restarts.
-type Memory interface {
-	Note(terms.SessionID, arena.Progress)
-	Progress() arena.Progress
 }
 
 // Handler reacts to session events. Its methods are called in order from one goroutine. They must
