@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -272,9 +273,27 @@ func TestWatcherSeesNumbersIssuedWhileKeyWasOnAnotherShard(t *testing.T) {
 	})
 }
 
-// Only one subscription at a time may read keys from the stores. The others must wait without
+// fillThrottle keeps all bulk work of the node waiting until release is called.
+func (n *node) fillThrottle(t *testing.T) (release func()) {
+	time.Sleep(2 * time.Second) // The throttle must no longer give way to callers.
+	var pieces []*admission.Piece
+	for range admission.IdleKeys / admission.PieceKeys {
+		p, err := n.queue.Throttle().Enter(context.Background(), admission.PieceKeys)
+		if err != nil {
+			t.Fatal(err)
+		}
+		pieces = append(pieces, p)
+	}
+	return func() {
+		for _, p := range pieces {
+			p.Done()
+		}
+	}
+}
+
+// Subscriptions read keys from the stores only in their turn. They must wait for it without
 // failing or delaying other callers.
-func TestOnlyOneSubscriptionReadsFromStoresAtATime(t *testing.T) {
+func TestSubscriptionsWaitForTheirTurnToReadFromStores(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		cold := make([]terms.Key, 2*watchReadKeys+1)
@@ -282,7 +301,7 @@ func TestOnlyOneSubscriptionReadsFromStoresAtATime(t *testing.T) {
 			cold[i] = uid(uint64(i))
 		}
 		a.take(t, uid(7), 3)
-		a.serving.Load().issuer.WatchReads <- struct{}{} // hold the read semaphore, as another subscription would
+		release := a.fillThrottle(t)
 		ws := make([]*keyWatcher, 3)
 		for i := range ws {
 			ws[i] = a.watch(t, cold...)
@@ -306,7 +325,7 @@ func TestOnlyOneSubscriptionReadsFromStoresAtATime(t *testing.T) {
 		a.take(t, uid(8), 2)
 		r.store.Move("b1", uid(256).Section(8))
 		settle()
-		<-a.serving.Load().issuer.WatchReads
+		release()
 		moved := 0
 		for _, k := range cold {
 			if k.Section(8) == uid(256).Section(8) {
@@ -330,7 +349,7 @@ func TestWatchAwaitingInitialValuesFailsWhenLeaseExpires(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		a.take(t, uid(1), 1)
-		a.serving.Load().issuer.WatchReads <- struct{}{}
+		a.fillThrottle(t)
 		w := a.watch(t, uid(1), uid(2), uid(300))
 		w.until("what is held", func() bool { return len(w.values) == 1 })
 		time.Sleep(2 * watchAlive) // two keys have no initial value yet

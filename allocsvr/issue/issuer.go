@@ -76,17 +76,15 @@ type Counters struct {
 // Issuer serves the calls of one session. Its goroutine exits when idle or when Config.Stopping is
 // closed.
 type Issuer struct {
-	cfg Config
-	// WatchReads is a semaphore that is held while the keys of watches are read from the stores.
-	WatchReads chan struct{}
-	watches    watches
-	waiters    *waiters
-	ids        *terms.IDSource
+	cfg     Config
+	watches watches
+	waiters *waiters
+	ids     *terms.IDSource
 }
 
 // New makes an Issuer.
 func New(cfg Config) *Issuer {
-	s := &Issuer{cfg: cfg, WatchReads: make(chan struct{}, 1), ids: terms.NewIDSource()}
+	s := &Issuer{cfg: cfg, ids: terms.NewIDSource()}
 	s.waiters = &waiters{s: s, wake: make(chan struct{}, 1)}
 	if cfg.Table != nil {
 		cfg.Table.Observe(s.watches.advanced, s.watches.moved)

@@ -120,7 +120,7 @@ func (s watchSource) Fetch(ctx context.Context, watched []keywatch.Read) {
 	storesFailed := false
 	// The timeout of 0 makes one attempt. The read itself has no deadline besides that of the connection.
 	s.readCold(ctx, reads, s.ReadReady(reads), 0, func(_ context.Context, kind storelink.ReadKind, keys []terms.Key) ([]storelink.ReadResult, error) {
-		results, err := s.lookupInTurn(ctx, kind, keys)
+		results, err := s.cfg.Store.Lookup(ctx, kind, keys)
 		storesFailed = storesFailed || err != nil
 		return results, err
 	})
@@ -143,16 +143,5 @@ func setOutcome(w *keywatch.Read, r *Read) {
 		w.Outcome = keywatch.Moving
 	default:
 		w.Outcome = keywatch.Refused
-	}
-}
-
-// lookupInTurn reads from the stores while it holds WatchReads.
-func (s *Issuer) lookupInTurn(ctx context.Context, kind storelink.ReadKind, keys []terms.Key) ([]storelink.ReadResult, error) {
-	select {
-	case s.WatchReads <- struct{}{}:
-		defer func() { <-s.WatchReads }()
-		return s.cfg.Store.Lookup(ctx, kind, keys)
-	case <-ctx.Done():
-		return nil, ctx.Err()
 	}
 }
