@@ -39,7 +39,7 @@ func (stalledLocal) Current(r *Request) error { return stalledLocal{}.Alloc(r) }
 func (stalledLocal) Watch(_ []terms.Key, _ uint32, s keywatch.Subscriber) error {
 	time.Sleep(time.Second)
 	err := s.Send(&seqpb.KeyValues{})
-	<-s.Context().Done()
+	<-s.Context.Done()
 	return err
 }
 

@@ -45,9 +45,9 @@ func (r *Request) Watch(opts WatchOptions, send func(*seqpb.KeyValues) error) er
 	return serveStream(r, send, func(s stream[*seqpb.KeyValues]) error {
 		return r.p.serveWatch(s.ctx, r.Forwards(), func(ctx context.Context) error {
 			if !r.Forwards() {
-				return r.watchLocal(opts.IntervalMs, nil, s.within(ctx))
+				return r.watchLocal(ctx, opts.IntervalMs, nil, s.Send)
 			}
-			serve := func(ctx context.Context) error { return r.watchForwarded(opts, s.within(ctx)) }
+			serve := func(ctx context.Context) error { return r.watchForwarded(ctx, opts, s.Send) }
 			if opts.Heartbeat > 0 && r.Items[0].Space.Exact {
 				return r.p.whileInContact(ctx, serve)
 			}
@@ -65,13 +65,13 @@ func (r *Request) TakeHTTPStream() (release func(), refusal *status.Failure) {
 // user returns the name under which the limits on watches count the caller.
 func (r *Request) user() string { return r.caller.Login.Caller().User }
 
-func (r *Request) watchLocal(intervalMs uint32, resumable *keywatch.Resumable, to keywatch.Stream) error {
+func (r *Request) watchLocal(ctx context.Context, intervalMs uint32, resumable *keywatch.Resumable, send func(*seqpb.KeyValues) error) error {
 	keys := make([]terms.Key, len(r.Items))
 	for i := range keys {
 		keys[i] = r.Items[i].Key
 	}
 	account := r.p.cfg.WatchLimits.Keys.Account(r.user())
-	subscriber := keywatch.Subscriber{Stream: to, Account: account, Resumable: resumable}
+	subscriber := keywatch.Subscriber{Context: ctx, Send: send, Account: account, Resumable: resumable}
 	if resumable != nil && resumable.From != nil {
 		subscriber.Edits, keys = resumedEdits(keys), nil
 	}
@@ -85,8 +85,6 @@ type stream[M any] struct {
 }
 
 func (s stream[M]) Context() context.Context { return s.ctx }
-
-func (s stream[M]) within(ctx context.Context) stream[M] { return stream[M]{ctx, s.r, s.send} }
 
 // Send records the request's metrics at the first message, so that the stream's lifetime does not
 // count as latency. From then on, only the limits on watched keys apply to it.
@@ -121,7 +119,7 @@ func serveStream[M any](r *Request, send func(M) error, serve func(stream[M]) er
 }
 
 // watchForwarded watches keys wherever they are served, and adds heartbeats.
-func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) error {
+func (r *Request) watchForwarded(ctx context.Context, opts WatchOptions, send func(*seqpb.KeyValues) error) error {
 	var leaving <-chan struct{}
 	if opts.Handover {
 		var exit func()
@@ -136,7 +134,7 @@ func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) 
 		return refusal
 	}
 	defer account.Release(len(r.Items))
-	ctx, cancel := context.WithCancel(s.ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
 	defer cancel()
@@ -176,7 +174,7 @@ func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) 
 		case err := <-ended:
 			return ForwardedFailure(err)
 		}
-		if err := s.Send(m); err != nil {
+		if err := send(m); err != nil {
 			return err
 		}
 		idle.Reset(period)

@@ -76,7 +76,7 @@ func (p *Pipeline) watchEditable(q *seqpb.WatchKeysRequest, out editableStream) 
 		edits <- first
 		go func() { end(w.receive(ctx, out, edits)) }()
 		err := p.cfg.Local.Watch(nil, intervalMs, keywatch.Subscriber{
-			Stream: editableSender{ctx, out}, Account: p.cfg.WatchLimits.Keys.Account(user), Edits: edits,
+			Context: ctx, Send: out.Send, Account: p.cfg.WatchLimits.Keys.Account(user), Edits: edits,
 			Resumable: resumable,
 		})
 		if ctx.Err() != nil {
@@ -99,13 +99,6 @@ func (w *editableWatch) resumable(q *seqpb.WatchKeysRequest) *keywatch.Resumable
 	}
 	return r
 }
-
-type editableSender struct {
-	ctx context.Context
-	editableStream
-}
-
-func (s editableSender) Context() context.Context { return s.ctx }
 
 func refusalsOf(edit keywatch.Edit) *seqpb.KeyValues {
 	m := &seqpb.KeyValues{}

@@ -23,7 +23,7 @@ func (r *Request) watchExact(ctx context.Context, opts WatchOptions, report func
 	}
 	for {
 		positions := newPositionFilter(len(r.Items), opts.Resume != nil)
-		err := r.watchLocal(0, resumable, localStream{ctx, report, positions})
+		err := r.watchLocal(ctx, 0, resumable, func(m *seqpb.KeyValues) error { return passOn(m, positions, report) })
 		if err != nil && !isTransient(codeOf(err)) {
 			return
 		}
@@ -38,18 +38,10 @@ func isTransient(c seqpb.Code) bool {
 	return c == seqpb.Code_CODE_NOT_READY || c == seqpb.Code_CODE_UNAVAILABLE || c == seqpb.Code_CODE_LEASE_EXPIRED
 }
 
-// localStream passes values on, and ends the local watch at the first key that fails.
-type localStream struct {
-	ctx       context.Context
-	report    func(*seqpb.KeyValues)
-	positions *positionFilter
-}
-
-func (s localStream) Context() context.Context { return s.ctx }
-
-func (s localStream) Send(m *seqpb.KeyValues) error {
-	if position := s.positions.filter(m); len(m.Index) > 0 || position != nil {
-		s.report(&seqpb.KeyValues{Index: m.Index, Current: m.Current, Missed: m.Missed, Position: position})
+// passOn reports the values of a message, and ends the local watch at the first key that fails.
+func passOn(m *seqpb.KeyValues, positions *positionFilter, report func(*seqpb.KeyValues)) error {
+	if position := positions.filter(m); len(m.Index) > 0 || position != nil {
+		report(&seqpb.KeyValues{Index: m.Index, Current: m.Current, Missed: m.Missed, Position: position})
 	}
 	if len(m.Failures) > 0 {
 		return &status.Failure{Code: m.Failures[0].Code, Message: m.Failures[0].Message}

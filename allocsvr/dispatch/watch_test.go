@@ -20,8 +20,8 @@ func (quietNode) Spaces(*Request) ([]terms.Space, error) {
 }
 
 func (quietNode) Watch(_ []terms.Key, _ uint32, stream keywatch.Subscriber) error {
-	<-stream.Context().Done()
-	return stream.Context().Err()
+	<-stream.Context.Done()
+	return stream.Context.Err()
 }
 
 type quietRemote struct{ Remote }

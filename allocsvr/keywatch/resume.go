@@ -66,7 +66,7 @@ func (s *subscription) startReplay(from *seqpb.WatchPosition) {
 	if !s.historyHolds() {
 		r.lost, after = true, 0 // New changes still need not wait for the reads.
 	}
-	r.stop = notify.Background(s.to.Context(), func(ctx context.Context) { readPages(ctx, s.x.cfg.Feed, after, r.pages) })
+	r.stop = notify.Background(s.to.Context, func(ctx context.Context) { readPages(ctx, s.x.cfg.Feed, after, r.pages) })
 }
 
 func (s *subscription) stopReplay() {

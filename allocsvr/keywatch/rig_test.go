@@ -142,12 +142,10 @@ func (r *rig) subscribeAs(resumable *Resumable, keys []terms.Key, edits chan Edi
 	c := &client{r: r, ctx: r.ctx, edits: edits, ended: make(chan error, 1), values: map[uint32]terms.Seq{}, failures: map[uint32]*seqpb.Failure{}}
 	c.changes = map[terms.Key]terms.Seq{}
 	r.wg.Go(func() {
-		c.ended <- r.Subscribe(keys, 0, Subscriber{Stream: c, Account: r.pool.Account(""), Edits: edits, Resumable: resumable})
+		c.ended <- r.Subscribe(keys, 0, Subscriber{Context: c.ctx, Send: c.Send, Account: r.pool.Account(""), Edits: edits, Resumable: resumable})
 	})
 	return c
 }
-
-func (c *client) Context() context.Context { return c.ctx }
 
 func (c *client) Send(m *seqpb.KeyValues) error {
 	c.mu.Lock()

@@ -32,15 +32,11 @@ const (
 	movingReadsMax = 25
 )
 
-// Stream takes a subscription's messages.
-type Stream interface {
-	Context() context.Context
-	Send(*seqpb.KeyValues) error
-}
-
 // Subscriber is a stream with the terms on which it is served.
 type Subscriber struct {
-	Stream
+	// Context ends with the stream, and Send takes its messages.
+	Context context.Context
+	Send    func(*seqpb.KeyValues) error
 	// Account is charged for the keys.
 	Account Account
 	// Edits changes the keys. It is nil if they are fixed.
@@ -232,8 +228,8 @@ func (s *subscription) sleep(timer *time.Timer) error {
 		s.message.Leaving, s.owed = true, true
 	case edit := <-edits:
 		return s.apply(edit)
-	case <-s.to.Context().Done():
-		return s.to.Context().Err()
+	case <-s.to.Context.Done():
+		return s.to.Context.Err()
 	case <-s.x.closed.Done():
 		return s.x.closed.Err()
 	}
