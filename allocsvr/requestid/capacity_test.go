@@ -101,7 +101,7 @@ func TestCacheExportOverSizeLimitKeepsNewestRequests(t *testing.T) {
 
 func TestLargeCacheIsIndexedLazilyAfterRestart(t *testing.T) {
 	testenv.Slow(t)
-	const n = resumeEntries + 1000
+	const n = 101_000
 	f := newFixture(t, 0)
 	f.send(uid(0), n)
 	f.restart()

@@ -242,27 +242,11 @@ func (s *section) abandon(d Digest, pending *pending) {
 	}
 }
 
-// resumeEntries limits how many records a restarted process indexes before it starts serving, because
-// its first heartbeat waits for that. The rest are indexed on first use or by Trim.
-const resumeEntries = 100_000
-
-// Runs after a process restart, and indexes up to resumeEntries of the existing records.
+// resumed runs after a process restart. It indexes no record, because the first heartbeat would wait for that.
+// Each section is indexed on first use or by Trim.
 func (t *Window) resumed(sections uint32) {
 	t.count = sections
-	entriesLeft := resumeEntries
-	for no := range terms.Section(sections) {
-		pages, _ := t.records.Pages(no)
-		if len(pages) == 0 {
-			continue
-		}
-		s := t.section(no)
-		if entriesLeft -= len(pages) * pageEntries; entriesLeft < 0 {
-			continue
-		}
-		s.mu.Lock()
-		s.load()
-		s.mu.Unlock()
-	}
+	t.section(terms.Section(sections - 1)) // This creates them all, so that Trim finds them.
 }
 
 // commitIntent stores the record of a request that a crash interrupted.
