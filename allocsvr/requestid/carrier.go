@@ -65,18 +65,9 @@ type Target struct {
 type Item struct {
 	Section terms.Section
 	Target
-	// Then is a callback that runs when the cache was delivered or its transfer was abandoned. It
-	// must not block.
-	Then func()
-	// Delivered, if set, runs before Then with the session that the transfer has reached. It does not
-	// run for an abandoned transfer, and must not block.
-	Delivered func(terms.SessionID)
-}
-
-func (it Item) reportDelivery() {
-	if it.Delivered != nil {
-		it.Delivered(it.To)
-	}
+	// Then is a callback that runs with the session that the cache has reached, or with 0 if its transfer
+	// was abandoned. It must not block.
+	Then func(reached terms.SessionID)
 }
 
 // Carrier sends one session's deduplication caches to the sections' new owners. It runs one
@@ -161,8 +152,7 @@ func (c *Carrier) startTransfers(items []Item, by time.Time) {
 	trips := map[peer]*transfer{}
 	for _, it := range items {
 		if it.Target = c.planned(it); it.To == c.cfg.Session {
-			it.reportDelivery()
-			it.Then()
+			it.Then(it.To)
 			continue
 		}
 		k := peer{it.To, it.Addr}
@@ -214,14 +204,14 @@ func (c *Carrier) finishTransfer(t *transfer, left []Item, err error, by time.Ti
 		c.cfg.Logger.Warn("deduplication caches not transferred; the next owner starts with empty ones", zap.String("to", t.addr),
 			zap.Uint64("to_session", uint64(t.to)), zap.Int("given_up", len(lost)), zap.Int("go_elsewhere", len(turned)), zap.Error(err))
 	}
-	c.releaseItems(lost)
+	c.releaseItems(lost, 0)
 	c.startTransfers(turned, by)
 }
 
-func (c *Carrier) releaseItems(items []Item) {
+func (c *Carrier) releaseItems(items []Item, reached terms.SessionID) {
 	for i := range items {
 		if c.ctx.Err() == nil {
-			items[i].Then()
+			items[i].Then(reached)
 		}
 	}
 }
@@ -262,10 +252,7 @@ func (c *Carrier) send(ctx context.Context, t *transfer) (left []Item, err error
 				return err
 			}
 		}
-		for _, it := range left[:whole] {
-			it.reportDelivery()
-		}
-		c.releaseItems(left[:whole])
+		c.releaseItems(left[:whole], t.to)
 		left, parts, whole, bytes = left[whole:], nil, 0, 0
 		return nil
 	}

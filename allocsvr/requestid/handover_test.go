@@ -311,14 +311,16 @@ func carry(t *testing.T, n *network, each int) (released []terms.Section, arrive
 			t.Fatal(err)
 		}
 		a.CloseSection(no)
-		items = append(items, Item{Section: no, Epoch: 5, To: 2, Addr: "b1:1", Then: func() {
+		items = append(items, Item{Section: no, Epoch: 5, To: 2, Addr: "b1:1", Then: func(reached terms.SessionID) {
 			mu.Lock()
 			defer mu.Unlock()
+			if reached != 0 {
+				delivered[reached]++
+			}
 			if released = append(released, no); len(released) == 4 {
 				close(done)
 			}
 		}})
-		items[no].Delivered = func(to terms.SessionID) { delivered[to]++ }
 	}
 	if table.Used(5) {
 		t.Error("section 5 has a window")

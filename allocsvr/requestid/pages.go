@@ -119,9 +119,7 @@ func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 			if !s.mu.TryLock() {
 				continue
 			}
-			if t.records.Life(s.no) != s.generation {
-				s.load()
-			}
+			s.refresh(0)
 		}
 		p := s.oldest(of...)
 		if p == nil || oldest != nil && byAge(oldest, p) < 0 {

@@ -179,21 +179,26 @@ func (p location) split() (ord, entry int) {
 
 func (x *index) home(a uint64) int { return int(a >> 32 * uint64(len(x.slots)) >> 32) }
 
+// after returns the slot that follows slot i.
+func (x *index) after(i int) int {
+	if i+1 == len(x.slots) {
+		return 0
+	}
+	return i + 1
+}
+
 // find looks up a hash and returns the first location that the callback accepts.
 func (x *index) find(a uint64, is func(location) bool) (location, bool) {
 	if x.live == 0 {
 		return 0, false
 	}
-	for i := x.home(a); ; {
+	for i := x.home(a); ; i = x.after(i) {
 		s := x.slots[i]
 		if s == 0 {
 			return 0, false
 		}
 		if p := locationIn(s); s&tagMask == uint32(a&tagMask) && is(p) {
 			return p, true
-		}
-		if i++; i == len(x.slots) {
-			i = 0
 		}
 	}
 }
@@ -222,9 +227,7 @@ func (x *index) resize(n int, digest func(location) uint64) {
 func (x *index) set(a uint64, s uint32) {
 	i := x.home(a)
 	for x.slots[i] != 0 {
-		if i++; i == len(x.slots) {
-			i = 0
-		}
+		i = x.after(i)
 	}
 	x.slots[i] = s
 }
@@ -239,17 +242,13 @@ func (x *index) remove(a uint64, p location, digest func(location) uint64) {
 		if x.slots[i] == 0 {
 			return
 		}
-		if i++; i == n {
-			i = 0
-		}
+		i = x.after(i)
 	}
 	x.live--
 	for j := i; ; {
 		x.slots[i] = 0
 		for {
-			if j++; j == n {
-				j = 0
-			}
+			j = x.after(j)
 			if x.slots[j] == 0 {
 				return
 			}

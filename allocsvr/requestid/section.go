@@ -256,18 +256,21 @@ func (t *Window) commitIntent(in arena.Intent) error {
 	defer s.mu.Unlock()
 	d := Digest{in.Data[0], in.Data[1] & lowBits48}
 	at, afterGap := in.Data[2]&^(1<<63), in.Data[2]>>63 != 0
-	if t.records.Life(s.no) != s.generation {
-		s.load()
-	}
-	if _, ok := s.find(d); ok {
+	s.refresh(0)
+	return s.insert(Entry{Digest: d, First: in.First, Count: uint32(in.N), At: at, AfterGap: afterGap, Space: in.Key.Space})
+}
+
+// insert stores a record, unless the section has one for the request. The caller must hold s.mu.
+func (s *section) insert(e Entry) error {
+	if _, ok := s.find(e.Digest); ok {
 		return nil
 	}
-	r, err := s.reserveLocked(in.Key.Space, at)
+	r, err := s.reserveLocked(e.Space, e.At)
 	if err != nil {
 		return err
 	}
-	r.write(d, in.First, countWord(uint32(in.N), afterGap), at)
+	r.write(e.Digest, e.First, e.countWord(), e.At)
 	r.p.reserved--
-	s.index.put(d.A, locationOf(r.p.ord, r.entry), s.digestA)
+	s.index.put(e.A, locationOf(r.p.ord, r.entry), s.digestA)
 	return nil
 }

@@ -109,18 +109,11 @@ func (t *Window) Import(no terms.Section, e Export, now uint64) error {
 		if r.At+t.longest() < now || r.First == 0 || r.Count == 0 {
 			continue
 		}
-		if _, ok := s.find(r.Digest); ok {
-			continue
-		}
-		place, err := s.reserveLocked(r.Space, r.At)
-		if err != nil {
+		if err := s.insert(r); err != nil {
 			s.since = max(s.since, was)
 			t.records.NoteSince(no, s.sinceForAll())
 			return err
 		}
-		place.write(r.Digest, r.First, r.countWord(), r.At)
-		place.p.reserved--
-		s.index.put(r.A, locationOf(place.p.ord, place.entry), s.digestA)
 	}
 	t.records.NoteSince(no, s.sinceForAll())
 	return nil

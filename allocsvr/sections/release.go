@@ -114,11 +114,10 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 			rel.hurried = true
 		}
 		if to := next[no]; !rel.hurried && k.carrier != nil && to.To != 0 && k.t.cfg.Window.Used(no) {
-			along = append(along, requestid.Item{
-				Section: no, Target: to,
-				Delivered: func(to terms.SessionID) { rel.sentTo = to },
-				Then:      func() { k.submit(items...) },
-			})
+			along = append(along, requestid.Item{Section: no, Target: to, Then: func(reached terms.SessionID) {
+				rel.sentTo = reached
+				k.submit(items...)
+			}})
 		} else if k.t.cfg.Queue.Submit(storelink.Release, items...) != nil {
 			return
 		}
