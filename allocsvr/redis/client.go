@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"errors"
 	"fmt"
 	"net"
 
@@ -143,9 +142,7 @@ func (c *client) commands(in []byte) (used int, v commandStatus) {
 		case err != nil && !c.flushBatch():
 			return used, waiting // the malformed command is parsed again after the earlier ones finish
 		case err != nil:
-			if pe, ok := errors.AsType[*protocolError](err); ok {
-				t.w.error("ERR " + pe.Error())
-			}
+			t.w.error("ERR " + err.Error())
 			return len(in), quit
 		case n == 0:
 			return used, c.flushStatus()

@@ -272,9 +272,7 @@ func (c *client) reject(r rejection) commandStatus {
 
 // printable truncates and escapes client input, so that it cannot corrupt a reply or a terminal.
 func printable(b []byte) string {
-	if len(b) > 64 {
-		b = b[:64]
-	}
+	b = b[:min(len(b), 64)]
 	return strings.Trim(strconv.QuoteToASCII(string(b)), `"`)
 }
 

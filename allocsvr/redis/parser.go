@@ -20,14 +20,10 @@ const (
 	maxCommand = maxArgs * terms.NameBytesMax
 )
 
-// protocolError reports malformed input. The server sends it to the client and closes the
+// protocolErrorf reports malformed input. The server sends it to the client and closes the
 // connection.
-type protocolError struct{ reason string }
-
-func (e *protocolError) Error() string { return "Protocol error: " + e.reason }
-
 func protocolErrorf(format string, a ...any) error {
-	return &protocolError{fmt.Sprintf(format, a...)}
+	return errors.New("Protocol error: " + fmt.Sprintf(format, a...))
 }
 
 // parser parses commands incrementally. It remembers its position in an incomplete command, so that
@@ -68,8 +64,8 @@ func (p *parser) next(b []byte, args [][]byte) (_ [][]byte, n int, err error) {
 			args, err = inline(line, args)
 			return args, n, err
 		}
-		count, err := length(line[1:])
-		if err != nil || count > maxArgs {
+		count, ok := length(line[1:])
+		if !ok || count > maxArgs {
 			return args, 0, protocolErrorf("invalid multibulk length: a command and at most %d arguments are accepted", maxArgs-1)
 		}
 		p.multi, p.left, p.at, p.size, p.spans = true, count, n, 0, p.spans[:0]
@@ -101,8 +97,8 @@ func (p *parser) bulk(b []byte) (from, n int, err error) {
 	if len(line) == 0 || line[0] != '$' {
 		return 0, -1, protocolErrorf("expected '$'")
 	}
-	n, err = length(line[1:])
-	if err != nil || n > maxArgBytes {
+	n, ok := length(line[1:])
+	if !ok || n > maxArgBytes {
 		return 0, -1, protocolErrorf("invalid bulk length: at most %d bytes are accepted", maxArgBytes)
 	}
 	if p.size+n > maxCommand {
@@ -120,19 +116,12 @@ func (p *parser) bulk(b []byte) (from, n int, err error) {
 
 // inline splits an inline command, such as one typed into telnet, at spaces.
 func inline(line []byte, args [][]byte) ([][]byte, error) {
-	for i := 0; i < len(line); {
-		for i < len(line) && line[i] == ' ' {
-			i++
-		}
-		from := i
-		for i < len(line) && line[i] != ' ' {
-			if line[i] < ' ' || line[i] == 0x7f || line[i] == '"' || line[i] == '\'' {
-				return args[:0], protocolErrorf("inline commands may contain only plain words")
-			}
-			i++
-		}
-		if i > from {
-			args = append(args, line[from:i:i])
+	if bytes.ContainsFunc(line, func(r rune) bool { return r < ' ' || r == 0x7f || r == '"' || r == '\'' }) {
+		return args, protocolErrorf("inline commands may contain only plain words")
+	}
+	for word := range bytes.SplitSeq(line, []byte{' '}) {
+		if len(word) > 0 {
+			args = append(args, word)
 		}
 	}
 	return args, nil
@@ -164,18 +153,16 @@ func line(b []byte) (line []byte, n int, err error) {
 	return b[:i], n, nil
 }
 
-var errLength = errors.New("not a length")
-
-func length(b []byte) (int, error) {
+func length(b []byte) (int, bool) {
 	if len(b) == 0 || len(b) > 9 {
-		return 0, errLength
+		return 0, false
 	}
 	n := 0
 	for _, c := range b {
 		if c < '0' || c > '9' {
-			return 0, errLength
+			return 0, false
 		}
 		n = n*10 + int(c-'0')
 	}
-	return n, nil
+	return n, true
 }
