@@ -42,7 +42,7 @@ func (s *Store) restart(change func()) {
 	defer s.mu.Unlock()
 	change()
 	for _, st := range s.streams {
-		st.down.close(errEOF)
+		st.down.close()
 	}
 	clear(s.streams)
 	clear(s.heard)

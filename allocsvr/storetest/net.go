@@ -121,9 +121,7 @@ func (c *conn) travel(ctx context.Context) error {
 		if delay <= 0 {
 			return ctx.Err()
 		}
-		t := time.NewTimer(delay)
-		defer t.Stop()
-		arrived = t.C
+		arrived = time.After(delay)
 	}
 	select {
 	case <-ctx.Done():
@@ -238,8 +236,8 @@ func (c *conn) Session(ctx context.Context) (storelink.SessionStream, error) {
 		case <-ctx.Done():
 		case <-c.s.ctx.Done():
 		}
-		st.up.close(errEOF)
-		st.down.close(errEOF)
+		st.up.close()
+		st.down.close()
 	})
 	c.s.wg.Go(func() { c.s.serve(c, st) })
 	return st, nil
@@ -263,7 +261,7 @@ func (st *clientStream) Send(m *seqpb.SessionUp) error {
 func (st *clientStream) Recv() (*seqpb.SessionDown, error) { return st.down.get(st.ctx) }
 
 func (st *clientStream) CloseSend() error {
-	st.up.close(errEOF)
+	st.up.close()
 	return nil
 }
 

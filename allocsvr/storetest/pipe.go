@@ -5,14 +5,16 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // pipe is one direction of a stream. It delivers messages in order, each after its own delay.
 type pipe[T any] struct {
 	mu     sync.Mutex
 	queue  []timed[T]
-	err    error
-	change chan struct{}
+	closed bool
+	change *notify.Signal
 }
 
 type timed[T any] struct {
@@ -20,64 +22,46 @@ type timed[T any] struct {
 	at time.Time
 }
 
-func newPipe[T any]() *pipe[T] { return &pipe[T]{change: make(chan struct{})} }
-
-func (p *pipe[T]) wake() {
-	close(p.change)
-	p.change = make(chan struct{})
-}
+func newPipe[T any]() *pipe[T] { return &pipe[T]{change: notify.NewSignal()} }
 
 func (p *pipe[T]) put(v T, delay time.Duration) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.err != nil {
-		return p.err
+	if p.closed {
+		return io.EOF
 	}
 	p.queue = append(p.queue, timed[T]{v, time.Now().Add(delay)})
-	p.wake()
+	p.change.Give()
 	return nil
 }
 
-// close ends the pipe. Readers get err after the queued messages.
-func (p *pipe[T]) close(err error) {
+// close ends the pipe. Its reader gets io.EOF after the queued messages.
+func (p *pipe[T]) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.err == nil {
-		p.err = err
-		p.wake()
-	}
+	p.closed = true
+	p.change.Give()
 }
 
-func (p *pipe[T]) get(ctx context.Context) (v T, err error) {
+func (p *pipe[T]) get(ctx context.Context) (none T, _ error) {
 	for {
 		p.mu.Lock()
-		change := p.change
-		var due <-chan time.Time
-		switch {
-		case len(p.queue) > 0:
-			wait := time.Until(p.queue[0].at)
-			if wait <= 0 {
-				v = p.queue[0].v
-				p.queue = p.queue[1:]
-				p.mu.Unlock()
-				return v, nil
-			}
-			t := time.NewTimer(wait)
-			defer t.Stop()
-			due = t.C
-		case p.err != nil:
-			err = p.err
-			p.mu.Unlock()
-			return v, err
-		}
+		queue, closed, change := p.queue, p.closed, p.change.Wait()
+		p.queue = queue[min(1, len(queue)):]
 		p.mu.Unlock()
+		if len(queue) > 0 {
+			if wait := time.Until(queue[0].at); wait > 0 && !notify.Pause(ctx, wait) {
+				return none, ctx.Err()
+			}
+			return queue[0].v, nil
+		}
+		if closed {
+			return none, io.EOF
+		}
 		select {
 		case <-ctx.Done():
-			return v, ctx.Err()
+			return none, ctx.Err()
 		case <-change:
-		case <-due:
 		}
 	}
 }
-
-var errEOF = io.EOF

@@ -11,7 +11,7 @@ import (
 )
 
 func (l *leader) serve(c *conn, st *clientStream) {
-	defer st.down.close(errEOF)
+	defer st.down.close()
 	var me terms.SessionID
 	defer func() {
 		l.mu.Lock()

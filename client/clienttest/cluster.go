@@ -16,12 +16,15 @@
 package clienttest
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/fake"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
@@ -33,15 +36,15 @@ const sections = 1024
 
 // Cluster is a group of fake nodes with in-memory counters. It is shut down when its test ends.
 type Cluster struct {
-	fake  *fake.Cluster
-	ports []*port
+	fake     *fake.Cluster
+	services []*frames.Service // one for each node
 	// fails holds the error kind to inject for each key. Access it only inside a fake.Change
 	// callback.
 	fails map[string]client.Kind
 
-	mu     sync.Mutex // guards the closed field and each port's connections
-	closed bool
-	wg     sync.WaitGroup
+	// ctx ends when the cluster is shut down, which closes its listeners and connections.
+	ctx   context.Context
+	conns *notify.InFlight
 }
 
 // Start returns an in-memory cluster. Its addresses work only with its own Client method. Code that calls
@@ -70,7 +73,8 @@ func start(t testing.TB, nodes int, listeners []net.Listener) *Cluster {
 	if nodes < 1 {
 		t.Fatalf("a cluster of %d nodes: want 1 or more", nodes)
 	}
-	c := &Cluster{fake: fake.New("clienttest", sections), fails: map[string]client.Kind{}}
+	ctx, stop := context.WithCancel(context.Background())
+	c := &Cluster{fake: fake.New("clienttest", sections), fails: map[string]client.Kind{}, ctx: ctx, conns: notify.NewInFlight()}
 	c.fake.Spaces = nil
 	for _, space := range terms.DevelopmentSpaceTexts() {
 		c.fake.Spaces = append(c.fake.Spaces, space.Layout())
@@ -90,30 +94,25 @@ func start(t testing.TB, nodes int, listeners []net.Listener) *Cluster {
 			if listeners != nil {
 				addr = listeners[i].Addr().String()
 			}
-			c.ports = append(c.ports, newPort(c, c.fake.Add(fmt.Sprintf("node%d", i+1), addr)))
+			n := c.fake.Add(fmt.Sprintf("node%d", i+1), addr)
+			c.services = append(c.services, frames.NewService(n, frames.ServiceOptions{MaxMessageBytes: 4 << 20, Slow: 10 * time.Second}))
 		}
 		for i := range c.fake.Sections {
 			c.fake.Assign(terms.Section(i), c.fake.Nodes[i%nodes])
 		}
 		c.fake.Push()
 	})
+	var accepting sync.WaitGroup
 	for i, ln := range listeners {
-		c.ports[i].ln = ln
-		c.wg.Go(c.ports[i].accept)
+		accepting.Go(func() { c.accept(ln, c.services[i]) })
 	}
-	t.Cleanup(c.close)
+	t.Cleanup(func() {
+		stop()
+		accepting.Wait()
+		c.conns.Close(context.Background())
+		c.fake.Close()
+	})
 	return c
-}
-
-func (c *Cluster) close() {
-	c.mu.Lock()
-	c.closed = true
-	for _, p := range c.ports {
-		p.closeLocked()
-	}
-	c.mu.Unlock()
-	c.wg.Wait()
-	c.fake.Close()
 }
 
 // Addrs are the nodes' addresses, to give to client.Dial.

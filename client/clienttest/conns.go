@@ -6,62 +6,31 @@ import (
 	"io"
 	"net"
 	"slices"
-	"time"
 
-	"github.com/seqsvr/seqsvr/internal/testkit/fake"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
 )
 
-// port is the server side of one fake node.
-type port struct {
-	c       *Cluster
-	service *frames.Service
-	ln      net.Listener // nil for an in-memory cluster
-	conns   map[net.Conn]struct{}
-}
-
-func newPort(c *Cluster, n *fake.Node) *port {
-	return &port{
-		c: c, conns: make(map[net.Conn]struct{}),
-		service: frames.NewService(n, frames.ServiceOptions{MaxMessageBytes: 4 << 20, Slow: 10 * time.Second}),
-	}
-}
-
-func (p *port) accept() {
+func (c *Cluster) accept(ln net.Listener, node *frames.Service) {
+	defer context.AfterFunc(c.ctx, func() { ln.Close() })()
 	for {
-		conn, err := p.ln.Accept()
+		conn, err := ln.Accept()
 		if err != nil {
 			return
 		}
-		p.serve(conn)
+		go c.serve(conn, node)
 	}
 }
 
-func (p *port) serve(conn net.Conn) {
-	p.c.mu.Lock()
-	defer p.c.mu.Unlock()
-	if p.c.closed {
+func (c *Cluster) serve(conn net.Conn, node *frames.Service) {
+	if !c.conns.Enter() {
 		conn.Close()
 		return
 	}
-	p.conns[conn] = struct{}{}
-	p.c.wg.Go(func() {
-		if _, err := io.ReadFull(conn, make([]byte, len(frames.Preface))); err == nil {
-			p.service.Conn(context.Background(), conn).Serve()
-		}
-		conn.Close()
-		p.c.mu.Lock()
-		delete(p.conns, conn)
-		p.c.mu.Unlock()
-	})
-}
-
-func (p *port) closeLocked() {
-	if p.ln != nil {
-		p.ln.Close()
-	}
-	for conn := range p.conns {
-		conn.Close()
+	defer c.conns.Leave()
+	defer conn.Close()
+	defer context.AfterFunc(c.ctx, func() { conn.Close() })()
+	if _, err := io.ReadFull(conn, make([]byte, len(frames.Preface))); err == nil {
+		node.Conn(context.Background(), conn).Serve()
 	}
 }
 
@@ -74,7 +43,7 @@ func (m memory) Dial(addr string, _ func() string) (frames.Conn, error) {
 	}
 	return frames.DialBy(func() (net.Conn, error) {
 		ours, theirs := net.Pipe()
-		m.c.ports[i].serve(theirs)
+		go m.c.serve(theirs, m.c.services[i])
 		return ours, nil
 	}).AsConn(), nil
 }
