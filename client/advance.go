@@ -84,7 +84,7 @@ func (c *Client) AdvanceMany(ctx context.Context, targets []Target) (_ []Advance
 		}
 		ops[i].key, ops[i].id, ops[i].space = targets[i].Key, id, space
 	}
-	failed := c.runUnbatched(ctx, trace, methodAdvance, ops, &unbatched{
+	c.runUnbatched(ctx, trace, methodAdvance, ops, &unbatched{
 		batchMax: advanceBatchMax,
 		variant: func(o *op) [4]bool {
 			t := &targets[o.index]
@@ -94,7 +94,7 @@ func (c *Client) AdvanceMany(ctx context.Context, targets []Target) (_ []Advance
 			return c.sendAdvance(ctx, conn, batch, targets, out)
 		},
 	}, func(i int, err error) { out[i].Key, out[i].Err = targets[i].Key, err })
-	return out, partial(failed, len(out), func(i int) error { return out[i].Err })
+	return out, partial(len(out), func(i int) error { return out[i].Err })
 }
 
 func (t *Target) hashed() bool { return t.Hash != [16]byte{} }
@@ -106,10 +106,8 @@ func (t *Target) resolve(cluster *identity, table *Table) (terms.Key, *terms.Spa
 	if !t.hashed() {
 		return cluster.resolve(table, &t.Key)
 	}
-	for i := range table.Spaces {
-		if sp := &table.Spaces[i]; sp.Name == t.Key.space && sp.Kind == terms.KindName {
-			return sp.KeyOfHash(t.Hash), sp, nil
-		}
+	if sp := t.Key.findSpace(table); sp != nil && sp.Kind == terms.KindName {
+		return sp.KeyOfHash(t.Hash), sp, nil
 	}
 	return terms.Key{}, nil, invalid(t.Key, "the cluster has no space of names %q, only %s", t.Key.space, spaceNames(table))
 }

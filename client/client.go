@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -209,7 +210,7 @@ func (c *Client) AllocMany(ctx context.Context, reqs []Request) (_ []Result, err
 		return nil, err
 	}
 	out := make([]Result, len(reqs))
-	failed, err := c.many(ctx, trace, methodAlloc, reqs, nil, func(o *op, err error) {
+	err = c.many(ctx, trace, methodAlloc, reqs, nil, func(o *op, err error) {
 		if err != nil {
 			out[o.index] = Result{Key: o.key, Err: err}
 		} else {
@@ -219,7 +220,7 @@ func (c *Client) AllocMany(ctx context.Context, reqs []Request) (_ []Result, err
 	if err != nil {
 		return nil, err
 	}
-	return out, partial(failed, len(reqs), func(i int) error { return out[i].Err })
+	return out, partial(len(reqs), func(i int) error { return out[i].Err })
 }
 
 // checkSharedID refuses a key that appears twice in a call with one request ID. A node that forwards requests combines
@@ -261,7 +262,7 @@ func (c *Client) CurrentMany(ctx context.Context, keys []Key) (_ []Reading, err 
 		reqs[i] = Request{Key: k, N: 1}
 	}
 	out := make([]Reading, len(keys))
-	failed, err := c.many(ctx, trace, methodCurrent, reqs, nil, func(o *op, err error) {
+	err = c.many(ctx, trace, methodCurrent, reqs, nil, func(o *op, err error) {
 		out[o.index] = Reading{Key: o.key, Err: err}
 		if err == nil {
 			out[o.index].Current, out[o.index].presence = int64(o.reply.value), o.reply.presence
@@ -270,7 +271,7 @@ func (c *Client) CurrentMany(ctx context.Context, keys []Key) (_ []Reading, err 
 	if err != nil {
 		return nil, asReadError(err)
 	}
-	return out, partial(failed, len(keys), func(i int) error { return out[i].Err })
+	return out, partial(len(keys), func(i int) error { return out[i].Err })
 }
 
 func (c *Client) one(ctx context.Context, trace *callTrace, m method, req Request) (Result, error) {
@@ -311,31 +312,26 @@ func (c *Client) one(ctx context.Context, trace *callTrace, m method, req Reques
 }
 
 // many runs a call with several keys. marks has an entry for each request of a Diff, and is otherwise nil.
-func (c *Client) many(ctx context.Context, trace *callTrace, m method, reqs []Request, marks []Mark, finish func(*op, error)) (failed int, err error) {
+func (c *Client) many(ctx context.Context, trace *callTrace, m method, reqs []Request, marks []Mark, finish func(*op, error)) error {
 	if err := c.enter(); err != nil {
-		return 0, err
+		return err
 	}
 	defer c.leave()
 	var p permit
 	if refused := c.admit(ctx, &p, m, reqs); refused != nil {
 		refuseAll(reqs, refused, finish)
-		return len(reqs), nil
+		return nil
 	}
 	b := c.bulk(len(reqs))
 	k := &b.call
 	k.permit = p
 	k.unfinished = len(reqs)
-	k.finish = func(o *op, err error) {
-		if err != nil {
-			failed++
-		}
-		finish(o, err)
-	}
+	k.finish = finish
 	t := c.routes.hub.Load()
 	for i := range reqs {
 		if err := b.ops[i].init(t, k, m, i, &reqs[i]); err != nil {
 			k.leaveWindows()
-			return 0, err
+			return err
 		}
 		if m == methodDiff {
 			b.ops[i].last = marks[i].Last
@@ -348,19 +344,22 @@ func (c *Client) many(ctx context.Context, trace *callTrace, m method, reqs []Re
 	k.begin(ctx, trace)
 	k.run()
 	c.recycle(b)
-	return failed, nil
+	return nil
 }
 
-func partial(failed, total int, errOf func(int) error) error {
+// partial returns a *PartialError if any of a call's keys has failed.
+func partial(total int, errOf func(int) error) error {
+	var first error
+	failed := 0
+	for i := range total {
+		if err := errOf(i); err != nil {
+			first, failed = cmp.Or(first, err), failed+1
+		}
+	}
 	if failed == 0 {
 		return nil
 	}
-	for i := range total {
-		if err := errOf(i); err != nil {
-			return &PartialError{Failed: failed, Total: total, First: err}
-		}
-	}
-	return nil
+	return &PartialError{Failed: failed, Total: total, First: first}
 }
 
 // Route reports which node serves a key, using the client's route table. If the key has no owner,

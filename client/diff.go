@@ -59,7 +59,7 @@ func (c *Client) Diff(ctx context.Context, marks []Mark) (_ []Difference, err er
 		reqs[i] = Request{Key: m.Key, N: 1}
 	}
 	out := make([]Difference, len(marks))
-	failed, err := c.many(ctx, trace, methodDiff, reqs, marks, func(o *op, err error) {
+	err = c.many(ctx, trace, methodDiff, reqs, marks, func(o *op, err error) {
 		out[o.index] = Difference{Mark: marks[o.index], Err: err}
 		if err == nil {
 			out[o.index].read(&o.reply)
@@ -69,7 +69,7 @@ func (c *Client) Diff(ctx context.Context, marks []Mark) (_ []Difference, err er
 		return nil, asReadError(err)
 	}
 	c.countRemainingGaps(ctx, out)
-	return out, partial(failed, len(out), func(i int) error { return out[i].Err })
+	return out, partial(len(out), func(i int) error { return out[i].Err })
 }
 
 func (d *Difference) read(r *reply) {

@@ -53,14 +53,14 @@ func (c *Client) gapsMany(ctx context.Context, trace *callTrace, keys []Key) ([]
 		}
 		ops[i].key, ops[i].id, ops[i].space = key, id, space
 	}
-	failed := c.runUnbatched(ctx, trace, methodGaps, ops, &unbatched{
+	c.runUnbatched(ctx, trace, methodGaps, ops, &unbatched{
 		batchMax: c.opts.maxBatch,
 		variant:  func(*op) (none [4]bool) { return none },
 		send: func(ctx context.Context, conn frames.Conn, batch []*op) error {
 			return sendGaps(ctx, conn, table.Map.Version, batch, out)
 		},
 	}, func(i int, err error) { out[i].Key, out[i].Err = keys[i], err })
-	return out, partial(failed, len(out), func(i int) error { return out[i].Err })
+	return out, partial(len(out), func(i int) error { return out[i].Err })
 }
 
 // gapsTimeout limits the wait for one node's reply, so that the client can retry if the key has

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -80,12 +81,7 @@ type identity struct {
 
 // id returns the ID of the cluster in which calls must run. Without WithClusterID, it is
 // empty until the first route table arrives.
-func (i *identity) id() string {
-	if i.given != "" {
-		return i.given
-	}
-	return i.hub.Load().ClusterID
-}
+func (i *identity) id() string { return cmp.Or(i.given, i.hub.Load().ClusterID) }
 
 func (i *identity) is(b binding) bool { return i.binding.Load() == b }
 

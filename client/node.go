@@ -257,16 +257,10 @@ func (p *pool) use(addr string, f func(frames.Conn) error) error {
 // follow applies a new route table to the pool. It closes the connections to nodes that have left
 // the cluster, and reroutes the queued operations whose key has changed owner.
 func (p *pool) follow(t *router.Table) {
-	listed := make(map[string]bool)
-	for _, s := range t.Sets {
-		for i := range s.Nodes {
-			listed[s.Nodes[i].Addr] = true
-		}
-	}
 	p.mu.Lock()
 	var gone, stay []*node
 	for addr, n := range p.nodes {
-		if listed[addr] {
+		if lists(t, addr) {
 			stay = append(stay, n)
 		} else {
 			delete(p.nodes, addr)

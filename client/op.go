@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -155,10 +156,7 @@ func (n *node) allocRequest(t *sentBatch) *seqpb.AllocRequest {
 	req.MapVersion, req.SetVersion = n.pool.routes.versions(t.set.name)
 	for i, o := range batch {
 		if o.n != 1 && req.Counts == nil {
-			req.Counts = make([]uint32, len(batch))
-			for j := range req.Counts {
-				req.Counts[j] = 1
-			}
+			req.Counts = slices.Repeat([]uint32{1}, len(batch))
 		}
 		if req.Counts != nil {
 			req.Counts[i] = o.n

@@ -219,15 +219,7 @@ var (
 // are idempotent, and otherwise fail.
 func (k *call) wake() {
 	now := time.Now()
-	rest := k.delayed[:0]
-	for _, o := range k.delayed {
-		if o.due.After(now) {
-			rest = append(rest, o)
-		} else {
-			k.ready = append(k.ready, o)
-		}
-	}
-	k.delayed = rest
+	k.endBackoffs(func(o *op) bool { return !o.due.After(now) })
 	if k.strandedAt.IsZero() || k.strandedAt.After(now) {
 		return
 	}
@@ -249,6 +241,19 @@ func (k *call) wake() {
 	}
 }
 
+// endBackoffs makes some of the delayed operations ready.
+func (k *call) endBackoffs(ends func(*op) bool) {
+	rest := k.delayed[:0]
+	for _, o := range k.delayed {
+		if ends(o) {
+			k.ready = append(k.ready, o)
+		} else {
+			rest = append(rest, o)
+		}
+	}
+	k.delayed = rest
+}
+
 // reroute applies a new route table to a call. It immediately retries the operations that were
 // waiting for new routes, and the reads that are in flight to a key's former owner.
 //
@@ -260,15 +265,7 @@ func (k *call) reroute(t *router.Table) {
 		k.flushBacklogs()
 	}
 	k.seen = t
-	rest := k.delayed[:0]
-	for _, o := range k.delayed {
-		if waitsForRoutes(o.code) {
-			k.ready = append(k.ready, o)
-		} else {
-			rest = append(rest, o)
-		}
-	}
-	k.delayed = rest
+	k.endBackoffs(func(o *op) bool { return waitsForRoutes(o.code) })
 	for _, o := range k.outstanding {
 		if o == nil || !o.claimed.Load() {
 			continue

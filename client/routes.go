@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,19 +69,11 @@ func newRoutes(opts *options, servers []string, t *router.Table) *routes {
 	}
 }
 
-func (r *routes) cluster() string {
-	if r.opts.cluster != "" {
-		return r.opts.cluster
-	}
-	return r.hub.Load().Cluster
-}
+func (r *routes) cluster() string { return cmp.Or(r.opts.cluster, r.hub.Load().Cluster) }
 
 func (r *routes) versions(set string) (mapVersion, setVersion uint64) {
 	t := r.hub.Load()
-	if s := t.Set(set); s != nil {
-		setVersion = s.Version
-	}
-	return t.Map.Version, setVersion
+	return t.Map.Version, t.VersionOf(set)
 }
 
 // learn applies a route update that came with a reply. If the server's route table is

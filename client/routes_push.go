@@ -165,5 +165,6 @@ func hasLeft(earlier, later *router.Table, addr string) bool {
 }
 
 func lists(t *router.Table, addr string) bool {
-	return slices.ContainsFunc(t.Sets, func(s *router.SetRoutes) bool { return slices.Contains(nodesOf(s), addr) })
+	hasAddr := func(n router.Node) bool { return n.Addr == addr }
+	return slices.ContainsFunc(t.Sets, func(s *router.SetRoutes) bool { return slices.ContainsFunc(s.Nodes, hasAddr) })
 }

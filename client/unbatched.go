@@ -38,15 +38,11 @@ type requestGroup struct {
 }
 
 // runUnbatched runs a call whose operations have their keys, and gives finish the error of each, or nil.
-func (c *Client) runUnbatched(ctx context.Context, trace *callTrace, m method, ops []op, u *unbatched, finish func(i int, err error)) (failed int) {
+func (c *Client) runUnbatched(ctx context.Context, trace *callTrace, m method, ops []op, u *unbatched, finish func(i int, err error)) {
 	k := &call{unbatched: u, unfinished: len(ops), outstanding: make([]*op, len(ops))}
 	k.init(c)
 	u.latest = map[requestGroup]chan struct{}{}
-	k.finish = func(o *op, err error) {
-		if finish(o.index, err); err != nil {
-			failed++
-		}
-	}
+	k.finish = func(o *op, err error) { finish(o.index, err) }
 	ctx, cancel := c.withDefaultTimeout(ctx)
 	defer u.senders.Wait() // The senders use the caller's memory.
 	defer cancel()
@@ -61,7 +57,6 @@ func (c *Client) runUnbatched(ctx context.Context, trace *callTrace, m method, o
 	}
 	k.begin(ctx, trace)
 	k.run()
-	return failed
 }
 
 // start sends operations to a node, in order, without blocking.
