@@ -107,10 +107,7 @@ func (l *Log) AppendMany(ctx context.Context, conversations []string, id string,
 // Receipt.Err, and does not affect the others. An entry with an empty receipt may be absent: repeat those entries in
 // the same order, in any grouping. If there is such an entry, the call's error says why.
 func (l *Log) AppendBatch(ctx context.Context, entries []Entry) ([]Receipt, error) {
-	messages := make([]addressed, len(entries))
-	for i, e := range entries {
-		messages[i] = addressed{e.Conversation, e.clone()}
-	}
+	messages := convert(entries, func(e Entry) addressed { return addressed{e.Conversation, e.clone()} })
 	receipts, err := l.append(ctx, messages, nil)
 	return receipts, during(err, "appending %d messages", len(entries))
 }

@@ -146,10 +146,7 @@ func (c *call) deliverAlone(ctx context.Context, runs []*run, brief bool) error 
 // findRepeats fills in the receipts of the messages whose IDs an earlier message of the call has. If that one was
 // rejected, its repeats are too, because they would be stored out of order.
 func (c *call) findRepeats(ctx context.Context, messages []addressed, repeats []repetition) error {
-	repeated := make([]addressed, len(repeats))
-	for i, r := range repeats {
-		repeated[i] = messages[r.place]
-	}
+	repeated := convert(repeats, func(r repetition) addressed { return messages[r.place] })
 	found, err := c.findStored(ctx, repeated)
 	for i, r := range repeats {
 		c.receipts[r.place] = found[i]

@@ -111,13 +111,13 @@ func (l *Log) queryEach(ctx context.Context, q querier, selection string, spans 
 	return nil
 }
 
-// spansOf returns the span of each item's single number.
-func spansOf[T interface{ span() span }](items []T) []span {
-	spans := make([]span, len(items))
+// convert returns the result of f for each item.
+func convert[From, To any](items []From, f func(From) To) []To {
+	results := make([]To, len(items))
 	for i, item := range items {
-		spans[i] = item.span()
+		results[i] = f(item)
 	}
-	return spans
+	return results
 }
 
 // randomPart returns some consecutive items of a list, and at least one.
