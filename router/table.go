@@ -164,14 +164,7 @@ func (t *Table) Set(name string) *SetRoutes {
 }
 
 // Space finds a space by name.
-func (t *Table) Space(name string) (terms.Space, bool) {
-	for _, s := range t.Spaces {
-		if s.Name == name {
-			return s, true
-		}
-	}
-	return terms.Space{}, false
-}
+func (t *Table) Space(name string) (terms.Space, bool) { return terms.SpaceNamed(t.Spaces, name) }
 
 // Known reports whether the table has been populated with a map from key ranges to Sets.
 func (t *Table) Known() bool { return t.Map.Version > 0 }

@@ -1,7 +1,6 @@
 package sets
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -150,43 +149,13 @@ func (m *Move) advance(r Range) {
 }
 
 func (s MoveState) String() string {
-	switch s {
-	case MoveRunning:
-		return "running"
-	case MoveAborting:
-		return "aborting"
-	case MoveDone:
-		return "done"
-	case MoveAborted:
-		return "aborted"
-	}
-	return fmt.Sprintf("move state(%d)", uint8(s))
+	return terms.NameOf("move state", uint8(s), []string{MoveRunning: "running", MoveAborting: "aborting", MoveDone: "done", MoveAborted: "aborted"})
 }
 
 func (s PartState) String() string {
-	switch s {
-	case PartNone:
-		return "ended"
-	case PartOpen:
-		return "open"
-	case PartCommitted:
-		return "committed"
-	case PartAborted:
-		return "aborted"
-	}
-	return fmt.Sprintf("part state(%d)", uint8(s))
+	return terms.NameOf("part state", uint8(s), []string{PartNone: "ended", PartOpen: "open", PartCommitted: "committed", PartAborted: "aborted"})
 }
 
 func (v Verdict) String() string {
-	switch v {
-	case VerdictOpen:
-		return "open"
-	case VerdictCommitted:
-		return "committed"
-	case VerdictAborted:
-		return "aborted"
-	case VerdictOver:
-		return "over"
-	}
-	return fmt.Sprintf("verdict(%d)", uint8(v))
+	return terms.NameOf("verdict", uint8(v), []string{VerdictOpen: "open", VerdictCommitted: "committed", VerdictAborted: "aborted", VerdictOver: "over"})
 }

@@ -35,24 +35,19 @@ func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 		return err
 	}
 	s.ID = 0
-	for _, old := range has {
-		if old.Name == s.Name {
-			switch {
-			case old.Dropped && s.Dropped:
-				return nil
-			case old.Dropped:
-				return refuse("space %q was dropped, and its name cannot be used again: choose another name", s.Name)
-			case s.Dropped:
-				return refuse("there is a space %q already: drop it with seqctl space drop %[1]s", s.Name)
-			}
-			if s.ID = old.ID; s.Layout() != old.Declared() {
-				return refuse("there is a space %q already, %s: choose another name", s.Name, old)
-			}
-			if s.Exact && !old.Exact {
-				return refuse("there is a space %q already, which is not exact: switch it with seqctl space set %[1]s --exact", s.Name)
-			}
-			return nil
+	if old, exists := terms.SpaceNamed(has, s.Name); exists {
+		switch s.ID = old.ID; {
+		case old.Dropped && s.Dropped:
+		case old.Dropped:
+			return refuse("space %q was dropped, and its name cannot be used again: choose another name", s.Name)
+		case s.Dropped:
+			return refuse("there is a space %q already: drop it with seqctl space drop %[1]s", s.Name)
+		case s.Layout() != old.Declared():
+			return refuse("there is a space %q already, %s: choose another name", s.Name, old)
+		case s.Exact && !old.Exact:
+			return refuse("there is a space %q already, which is not exact: switch it with seqctl space set %[1]s --exact", s.Name)
 		}
+		return nil
 	}
 	for _, old := range has {
 		s.ID = max(s.ID, old.ID+1)

@@ -28,7 +28,7 @@ func ParseSpaces(texts []string) ([]Space, error) {
 		if !IsLabel(s.Name) {
 			return nil, fmt.Errorf("%q: the name: want 1 to %d letters, digits, '-', '_' and '.'", text, LabelBytesMax)
 		}
-		if _, twice := named(spaces, s.Name); twice {
+		if _, twice := SpaceNamed(spaces, s.Name); twice {
 			return nil, fmt.Errorf("%q: a space %q is listed before it: each name once", text, s.Name)
 		}
 		s.ID = SpaceID(i + 1)
@@ -37,7 +37,8 @@ func ParseSpaces(texts []string) ([]Space, error) {
 	return spaces, nil
 }
 
-func named(spaces []Space, name string) (Space, bool) {
+// SpaceNamed finds a space by name.
+func SpaceNamed(spaces []Space, name string) (Space, bool) {
 	i := slices.IndexFunc(spaces, func(s Space) bool { return s.Name == name })
 	if i < 0 {
 		return Space{}, false
@@ -79,7 +80,7 @@ func DevelopmentSpaceTexts() []Space {
 // default and every shipped list declare it exact, also to a cluster or backup in which it is ordinary.
 func UnmetSpaces(declared, cluster []Space) string {
 	for _, want := range declared {
-		have, exists := named(cluster, want.Name)
+		have, exists := SpaceNamed(cluster, want.Name)
 		switch {
 		case !want.Exact || have.Exact || want.Name == GeneratorSpace:
 		case exists:

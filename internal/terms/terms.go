@@ -348,3 +348,12 @@ func (s Space) ParsePadded(text string) (Key, error) {
 	}
 	return s.Parse(text)
 }
+
+// NameOf returns the name of an enumeration value. A value without a name may come from a newer
+// binary, and is formatted as a number.
+func NameOf(what string, n uint8, names []string) string {
+	if int(n) < len(names) && names[n] != "" {
+		return names[n]
+	}
+	return fmt.Sprintf("%s(%d)", what, n)
+}

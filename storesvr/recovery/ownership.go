@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/brief"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -153,7 +154,7 @@ func followDirectory(own *state.Meta, survivors []*state.Meta) (*Ownership, erro
 		return nil, nil
 	}
 	for space := range ownedBy(own) {
-		if _, known := spaceNamed(first.Spaces(), space); !known {
+		if _, known := terms.SpaceNamed(first.Spaces(), space); !known {
 			return nil, fmt.Errorf("the first Set has lost space %s: add it with seqctl space add", space)
 		}
 	}

@@ -70,7 +70,7 @@ type Tally struct {
 
 // isExempt reports whether the copy's last restore has continued a space from a file.
 func (c *Copy) isExempt(name string) bool {
-	space, exists := spaceNamed(c.Meta.Spaces(), name)
+	space, exists := terms.SpaceNamed(c.Meta.Spaces(), name)
 	return exists && slices.Contains(c.Meta.Recovery.Exempt, space.ID)
 }
 

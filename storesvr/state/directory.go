@@ -323,14 +323,12 @@ func (m *Meta) CheckKeysOf(u *access.User) error {
 		return fmt.Errorf("user %q can have several spaces once all nodes are upgraded", u.Name)
 	}
 	for _, name := range names {
-		i := slices.IndexFunc(spaces, func(sp terms.Space) bool { return sp.Name == name })
-		if i < 0 {
+		switch space, exists := terms.SpaceNamed(spaces, name); {
+		case !exists:
 			return fmt.Errorf("there is no space %q", name)
-		}
-		if spaces[i].Dropped {
+		case space.Dropped:
 			return fmt.Errorf("space %q was dropped: name another space", name)
-		}
-		if u.Prefix != "" && spaces[i].Kind != terms.KindName {
+		case u.Prefix != "" && space.Kind != terms.KindName:
 			return fmt.Errorf("space %q has no names, so a prefix cannot be used with it", name)
 		}
 	}

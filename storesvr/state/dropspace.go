@@ -37,12 +37,10 @@ func (c DropSpace) apply(s *State, index uint64, rep *Reply) Refusal {
 // Check returns the space, or the reason why it must stay. It leaves out the obstacles that a switch and a
 // migration remove, so that seqctl can ask before it starts those.
 func (c DropSpace) Check(m *Meta) (terms.Space, error) {
-	i := slices.IndexFunc(m.Spaces(), func(sp terms.Space) bool { return sp.Name == c.Space })
-	if i < 0 {
-		return terms.Space{}, fmt.Errorf("there is no space %.80q", c.Space)
-	}
-	space := m.Spaces()[i]
+	space, exists := terms.SpaceNamed(m.Spaces(), c.Space)
 	switch {
+	case !exists:
+		return space, fmt.Errorf("there is no space %.80q", c.Space)
 	case space.Dropped:
 		return space, nil
 	case space.Name == terms.DefaultSpace:

@@ -20,7 +20,7 @@ const (
 )
 
 func (p InPhase) String() string {
-	return nameOf("phase", uint8(p), []string{InImporting: "importing", InActive: "active", InDiscarded: "discarded"})
+	return terms.NameOf("phase", uint8(p), []string{InImporting: "importing", InActive: "active", InDiscarded: "discarded"})
 }
 
 // Incoming is the latest chunk of a migration into this Set.

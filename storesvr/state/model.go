@@ -252,7 +252,7 @@ const (
 )
 
 func (c Cause) String() string {
-	return nameOf("cause", uint8(c), []string{CauseMachineLoss: "machine loss", CauseAdvance: "advance", CauseRestore: "restore"})
+	return terms.NameOf("cause", uint8(c), []string{CauseMachineLoss: "machine loss", CauseAdvance: "advance", CauseRestore: "restore"})
 }
 
 // KeyedRecord is a key's record and gaps in the form in which they migrate between Sets.

@@ -24,7 +24,7 @@ const (
 )
 
 func (p OutPhase) String() string {
-	return nameOf("phase", uint8(p), []string{OutFrozen: "frozen", OutSealed: "sealed", OutThawed: "thawed", OutGone: "gone"})
+	return terms.NameOf("phase", uint8(p), []string{OutFrozen: "frozen", OutSealed: "sealed", OutThawed: "thawed", OutGone: "gone"})
 }
 
 // Outgoing is the latest chunk of a migration out of this Set.

@@ -144,10 +144,8 @@ func (c RestoreUsers) apply(s *State, _ uint64, rep *Reply) Refusal {
 // status and not a counter, so restores must not increase it.
 func (m *Meta) CutoverFence() (key terms.Key) {
 	if c := m.Users.Cutover; c != nil {
-		for _, space := range m.Spaces() {
-			if space.Name == c.Names {
-				key, _ = space.NameKey(access.CutoverKey(":" + c.ID))
-			}
+		if space, exists := terms.SpaceNamed(m.Spaces(), c.Names); exists {
+			key, _ = space.NameKey(access.CutoverKey(":" + c.ID))
 		}
 	}
 	return key

@@ -1,8 +1,6 @@
 package state
 
 import (
-	"fmt"
-
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 )
@@ -164,13 +162,4 @@ var refusalNames = [...]string{
 	RefusedEvicted:         "request id may have been evicted",
 }
 
-func (r Refusal) String() string { return nameOf("refusal", uint8(r), refusalNames[:]) }
-
-// nameOf returns the name of an enumeration value. A value without a name may come from a newer
-// binary, and is formatted as a number.
-func nameOf(what string, n uint8, names []string) string {
-	if int(n) < len(names) && names[n] != "" {
-		return names[n]
-	}
-	return fmt.Sprintf("%s(%d)", what, n)
-}
+func (r Refusal) String() string { return terms.NameOf("refusal", uint8(r), refusalNames[:]) }
