@@ -81,8 +81,8 @@ func (d *Directory) RetireSet(name string) error {
 	if owned := d.Map.Owned(name); len(owned) > 0 {
 		return refuse("set %q cannot be retired: it owns %s: move everything away first", name, owned[0])
 	}
-	for i := range d.Moves {
-		if m := &d.Moves[i]; !m.Over() && (m.From == name || m.To == name) {
+	for _, m := range d.Running() {
+		if m.From == name || m.To == name {
 			return refuse("set %q cannot be retired: a move from or to it is under way: wait for it, or abort it", name)
 		}
 	}
@@ -172,11 +172,7 @@ func (d *Directory) checkRange(from string, r Range, spaces []terms.Space) error
 	if !Whole(spaces[i]).Covers(r) {
 		return refuseOutside(r, spaces[i])
 	}
-	for i := range d.Moves {
-		m := &d.Moves[i]
-		if m.Over() {
-			continue
-		}
+	for _, m := range d.Running() {
 		if at := slices.IndexFunc(m.Ranges, r.Overlaps); at >= 0 {
 			return refuse("range %s overlaps %s of move %d, which is under way: wait for it, or abort it", r, m.Ranges[at], m.ID)
 		}
@@ -190,14 +186,8 @@ func (d *Directory) checkRange(from string, r Range, spaces []terms.Space) error
 }
 
 func (d *Directory) checkMoveLimits() error {
-	running := 0
-	for i := range d.Moves {
-		if !d.Moves[i].Over() {
-			running++
-		}
-	}
 	switch {
-	case running >= RunningMax:
+	case len(d.Running()) >= RunningMax:
 		return refuse("too many moves: the limit of concurrent moves is reached: wait for one, or abort one")
 	case d.LastMove-d.EndedThrough() >= SpanMax:
 		return refuse("too many moves: the oldest running move is too far behind the newest: wait for it, or abort it")
@@ -207,12 +197,20 @@ func (d *Directory) checkMoveLimits() error {
 
 // EndedThrough returns the highest ID such that all migrations up to and including it have ended.
 func (d *Directory) EndedThrough() MoveID {
-	for i := range d.Moves {
-		if m := &d.Moves[i]; !m.Over() {
-			return m.ID - 1
-		}
+	if running := d.Running(); len(running) > 0 {
+		return running[0].ID - 1
 	}
 	return d.LastMove
+}
+
+// Running returns the migrations that have not ended, sorted by ID.
+func (d *Directory) Running() (running []Move) {
+	for i := range d.Moves {
+		if !d.Moves[i].Over() {
+			running = append(running, d.Moves[i])
+		}
+	}
+	return running
 }
 
 // Move returns the migration with the given ID. It returns false if the ID is unknown or the
@@ -231,15 +229,10 @@ func (d *Directory) index(id MoveID) int {
 
 // put stores an updated migration, and trims the history to the last EndedMax ended migrations.
 func (d *Directory) put(m Move) {
-	moves := slices.Clone(d.Moves)
-	moves[d.index(m.ID)] = m
-	over := 0
-	for i := range moves {
-		if moves[i].Over() {
-			over++
-		}
-	}
-	d.Moves = slices.DeleteFunc(moves, func(m Move) bool {
+	d.Moves = slices.Clone(d.Moves)
+	d.Moves[d.index(m.ID)] = m
+	over := len(d.Moves) - len(d.Running())
+	d.Moves = slices.DeleteFunc(d.Moves, func(m Move) bool {
 		if over <= EndedMax || !m.Over() {
 			return false
 		}

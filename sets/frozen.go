@@ -1,6 +1,6 @@
 package sets
 
-import "math/bits"
+import "sort"
 
 // The histogram's buckets cover pauses from 64 µs to 50 s.
 const frozenBuckets = 40
@@ -42,10 +42,5 @@ func (f *Frozen) P99MS() float64 {
 func frozenBucketEnd(i int) uint64 { return uint64(2+i%2) << (5 + i/2) }
 
 func frozenBucket(us uint32) int {
-	if us < 64 {
-		return 0
-	}
-	octave := bits.Len32(us) - 7
-	half := int(us>>(octave+5)) & 1
-	return min(2*octave+half+1, frozenBuckets-1)
+	return sort.Search(frozenBuckets-1, func(i int) bool { return uint64(us) < frozenBucketEnd(i) })
 }

@@ -1,10 +1,6 @@
 package sets
 
-import (
-	"slices"
-
-	"github.com/seqsvr/seqsvr/internal/terms"
-)
+import "github.com/seqsvr/seqsvr/internal/terms"
 
 // Give returns the next version of the map, in which r is transferred from one Set to another. It
 // splits and merges entries as needed, and fails unless the source Set owns all of r.
@@ -18,40 +14,18 @@ func (m *Map) Give(r Range, from, to string) (Map, error) {
 	if r.Lo > r.Last {
 		return Map{}, refuseEmpty(r)
 	}
-	next := Map{Version: m.Version + 1, Sets: m.Sets}
 	for _, e := range m.Entries {
-		if !e.Overlaps(r) {
-			next.Entries = append(next.Entries, e)
-			continue
-		}
-		if e.Set != from {
+		if e.Overlaps(r) && e.Set != from {
 			return Map{}, refuseNotOwned(r, from, e)
 		}
-		for _, rest := range Without([]Range{e.Range}, r) {
-			next.Entries = append(next.Entries, Entry{Range: rest, Set: e.Set})
-		}
 	}
-	next.Entries = append(next.Entries, Entry{Range: r, Set: to})
-	next.sort()
-	next.merge()
-	// Reject a range that extends past the end of its space.
-	if err := next.Validate(m.spaces()); err != nil {
-		return Map{}, err
+	owned := map[string][]Range{}
+	for _, set := range m.Sets {
+		owned[set] = Without(Normal(m.Owned(set)), r)
 	}
-	return next, nil
-}
-
-// merge joins adjacent entries of the same Set. The entries must be sorted.
-func (m *Map) merge() {
-	merged := make([]Entry, 0, len(m.Entries))
-	for _, e := range m.Entries {
-		if n := len(merged); n > 0 && merged[n-1].Set == e.Set && merged[n-1].adjoins(e.Range) {
-			merged[n-1].Last = e.Last
-			continue
-		}
-		merged = append(merged, e)
-	}
-	m.Entries = slices.Clip(merged)
+	owned[to] = With(owned[to], r)
+	// This also rejects a range that extends past the end of its space.
+	return Assemble(m.Version+1, owned, m.spaces())
 }
 
 // spaces reconstructs the list of key spaces from the map, with just enough detail to validate it.

@@ -182,9 +182,4 @@ func (m *Move) refuse(p Part, want string) error {
 	return refuse("part %d of move %d: %s; the current part is %d, which is %s", p, m.ID, want, m.Part, m.PartState)
 }
 
-func truncateReason(reason string) string {
-	if len(reason) > ReasonBytesMax {
-		return reason[:ReasonBytesMax]
-	}
-	return reason
-}
+func truncateReason(reason string) string { return reason[:min(len(reason), ReasonBytesMax)] }

@@ -25,15 +25,8 @@ func Normal(ranges []Range) []Range {
 
 // IsNormal reports whether the ranges are in normal form.
 func IsNormal(ranges []Range) bool {
-	for i, r := range ranges {
-		if r.Lo > r.Last {
-			return false
-		}
-		if i > 0 && (ranges[i-1].compare(r) >= 0 || ranges[i-1].Overlaps(r) || ranges[i-1].adjoins(r)) {
-			return false
-		}
-	}
-	return true
+	isEmpty := func(r Range) bool { return r.Lo > r.Last }
+	return !slices.ContainsFunc(ranges, isEmpty) && slices.Equal(ranges, Normal(ranges))
 }
 
 func (r Range) adjoins(o Range) bool {

@@ -36,7 +36,9 @@ func (d *driver) driveMoves() {
 	defer d.svc.driven.Clear()
 	for d.ctx.Err() == nil {
 		changed := d.svc.changed.Wait()
-		for _, m := range d.svc.runningMoves() {
+		var running []sets.Move
+		_ = d.svc.group.Read(func(st *state.State) { running = st.Directory.Running() })
+		for _, m := range running {
 			if _, already := d.svc.driven.Load(m.ID); already {
 				continue
 			}
@@ -51,19 +53,6 @@ func (d *driver) driveMoves() {
 		case <-changed:
 		}
 	}
-}
-
-func (svc *Service) runningMoves() (out []sets.Move) {
-	_ = svc.group.Read(func(st *state.State) {
-		if d := st.Meta.Directory; d != nil {
-			for _, m := range d.Moves {
-				if !m.Over() {
-					out = append(out, m)
-				}
-			}
-		}
-	})
-	return out
 }
 
 // housekeeping periodically publishes this Set's store addresses, and tells all Sets to forget

@@ -68,8 +68,8 @@ func (c DropSpace) Check(m *Meta) (terms.Space, error) {
 // checkIssuesAlone returns an error if an AllocSvr or another Set could issue numbers of the space.
 func (m *Meta) checkIssuesAlone(space terms.Space) error {
 	whole := sets.Whole(space)
-	for i := range m.Directory.Moves {
-		if move := &m.Directory.Moves[i]; !move.Over() && sets.OverlapAny(move.Ranges, whole) {
+	for _, move := range m.Directory.Running() {
+		if sets.OverlapAny(move.Ranges, whole) {
 			return fmt.Errorf("move %d is migrating keys of space %q: wait for it, or abort it", move.ID, space.Name)
 		}
 	}
