@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -97,38 +98,44 @@ type Counter struct {
 	Bound terms.Seq
 	// Reserved is true if the key had a reserved range from which it could still issue numbers.
 	Reserved bool
+	// Issued is the last number known to be issued, and Gaps are the ranges of skipped numbers.
+	Issued terms.Seq
+	Gaps   []state.Gap
 }
 
 // Read verifies a whole backup and invokes the callback, which may be nil, for every key. The keys
 // are valid only if Read succeeds.
 func Read(r io.Reader, each func(Counter) error) (s Summary, err error) {
-	if each == nil {
-		return ReadHistory(r, nil)
-	}
-	return ReadHistory(r, func(c Counter, _ terms.Seq, _ []state.Gap) error { return each(c) })
-}
-
-// ReadHistory is like Read, but gives the callback two more values per key: the last number known
-// to be issued, and the gaps (ranges of skipped numbers).
-func ReadHistory(r io.Reader, each func(c Counter, issued terms.Seq, gaps []state.Gap) error) (s Summary, err error) {
 	in := &input{from: r}
 	defer func() { err = in.explain(err) }()
-	b := bufio.NewReaderSize(in, headingMax)
-	h, err := readHeading(b)
+	s, body, err := in.head()
 	if err != nil {
 		return s, err
 	}
-	s.Heading = h.Heading
-	sink := &reader{each: each, newer: h.Newer}
-	sum, err := snapshots.Read(b, sink)
-	if sink.failed != nil {
-		return s, sink.failed
+	spaces := map[terms.SpaceID]terms.Space{}
+	for _, sp := range s.Meta.Spaces() {
+		spaces[sp.ID] = sp
 	}
+	// An error from the caller's callback must not be reported as a damaged backup.
+	var failed error
+	err = body.Each(func(k terms.Key, rec state.Record, gaps []state.Gap) error {
+		if each == nil {
+			return nil
+		}
+		sp, ok := spaces[k.Space]
+		if !ok {
+			return fmt.Errorf("key %v belongs to no space", k)
+		}
+		most := s.Meta.MostIssuedIn(k.Space, rec)
+		// A margin that is still to be added shows that the key has not been used since the last restore.
+		reserved := rec.Bound > rec.Floor && most == rec.Bound
+		failed = each(Counter{Space: sp, Key: k, Most: most, Bound: rec.Bound, Reserved: reserved, Issued: rec.Floor, Gaps: gaps})
+		return failed
+	})
 	if err != nil {
-		return s, err
+		return s, cmp.Or(failed, err)
 	}
-	s.Meta, s.Keys, s.Sets = sum.Meta, sum.Records, sum.Meta.Published.Map.Sets
-	s.Untouched, s.Checksum = sum.Meta.Untouched, fmt.Sprintf("%08x", sum.Checksum)
+	s.Keys, s.Checksum = body.Summary().Records, fmt.Sprintf("%08x", body.Summary().Checksum)
 	return s, nil
 }
 
@@ -137,21 +144,11 @@ func ReadHistory(r io.Reader, each func(c Counter, issued terms.Seq, gaps []stat
 // is the Raft index of the data.
 func ReadHead(r io.Reader) (s Summary, applied uint64, err error) {
 	in := &input{from: r}
-	defer func() { err = in.explain(err) }()
-	b := bufio.NewReaderSize(in, headingMax)
-	h, err := readHeading(b)
+	s, body, err := in.head()
 	if err != nil {
-		return s, 0, err
+		return s, 0, in.explain(err)
 	}
-	s.Heading = h.Heading
-	source, err := snapshots.NewSource(b)
-	if err != nil {
-		return s, 0, err
-	}
-	applied, s.Meta = source.Head()
-	h.Newer.restore(s.Meta)
-	s.Sets, s.Untouched = s.Meta.Published.Map.Sets, s.Meta.Untouched
-	return s, applied, nil
+	return s, body.Summary().Applied, nil
 }
 
 // input tells a failure to read from damage in what was read.
@@ -178,38 +175,19 @@ func (in *input) explain(err error) error {
 	return err
 }
 
-type reader struct {
-	each func(Counter, terms.Seq, []state.Gap) error
-	// failed is the error from the caller's callback, which must not be reported as a damaged
-	// backup.
-	failed error
-	newer  *newerFields
-	meta   *state.Meta
-	spaces map[terms.SpaceID]terms.Space
-}
-
-func (r *reader) Head(_ uint64, meta *state.Meta) error {
-	r.newer.restore(meta)
-	r.meta, r.spaces = meta, map[terms.SpaceID]terms.Space{}
-	for _, sp := range meta.Spaces() {
-		r.spaces[sp.ID] = sp
+// head reads a backup up to its records.
+func (in *input) head() (s Summary, body *snapshots.Reader, err error) {
+	b := bufio.NewReaderSize(in, headingMax)
+	h, err := readHeading(b)
+	if err != nil {
+		return s, nil, err
 	}
-	return nil
-}
-
-func (r *reader) Record(k terms.Key, rec state.Record, gaps []state.Gap) error {
-	if r.each == nil {
-		return nil
+	s.Heading = h.Heading
+	if body, err = snapshots.NewSource(b); err != nil {
+		return s, nil, err
 	}
-	sp, ok := r.spaces[k.Space]
-	if !ok {
-		return fmt.Errorf("key %v belongs to no space", k)
-	}
-	most := r.meta.MostIssuedIn(k.Space, rec)
-	// A margin that is still to be added shows that the key has not been used since the last restore.
-	reserved := rec.Bound > rec.Floor && most == rec.Bound
-	r.failed = r.each(Counter{Space: sp, Key: k, Most: most, Bound: rec.Bound, Reserved: reserved}, rec.Floor, gaps)
-	return r.failed
+	_, s.Meta = body.Head()
+	h.Newer.restore(s.Meta)
+	s.Sets, s.Untouched = s.Meta.Published.Map.Sets, s.Meta.Untouched
+	return s, body, nil
 }
-
-func (r *reader) Finish() error { return nil }

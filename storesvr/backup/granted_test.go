@@ -57,11 +57,11 @@ var takenOverNumbers = []terms.Seq{1, 1100, 1100, 1200}
 // readNumbers reads a backup, and returns its numbers in the order of takenOverNumbers.
 func readNumbers(t *testing.T, file []byte) (sum Summary, numbers []terms.Seq) {
 	t.Helper()
-	sum, err := ReadHistory(bytes.NewReader(file), func(c Counter, issued terms.Seq, gaps []state.Gap) error {
-		for _, g := range gaps {
+	sum, err := Read(bytes.NewReader(file), func(c Counter) error {
+		for _, g := range c.Gaps {
 			numbers = append(numbers, g.From, g.To)
 		}
-		numbers = append(numbers, issued, c.Most)
+		numbers = append(numbers, c.Issued, c.Most)
 		return nil
 	})
 	if err != nil {

@@ -291,8 +291,7 @@ func (s *dirFixture) readSnapshot(t *testing.T, dir string) error {
 	if m.Index != s.snap.Index || m.Term != s.snap.Term || m.ConfigurationIndex != 1 || !slices.Equal(m.Configuration.Servers, fixtureMembers.Servers) {
 		t.Errorf("the snapshot is %+v", m)
 	}
-	c := &collector{keys: state.NewMapKeys()}
-	sum, err := snapshots.Read(r, c)
+	sum, err := readStream(r, state.NewMapKeys())
 	if err == nil && sum.Records != uint64(len(s.records)) {
 		t.Errorf("the snapshot has %d records of %d", sum.Records, len(s.records))
 	}

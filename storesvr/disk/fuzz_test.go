@@ -3,6 +3,7 @@ package disk
 import (
 	"bytes"
 	"errors"
+	"io"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -11,21 +12,21 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-type collector struct {
-	mapSource
-	finished bool
+// readStream reads a whole snapshot, and puts its records into keys.
+func readStream(r io.Reader, keys state.Keys) (snapshots.Summary, error) {
+	source, err := snapshots.NewSource(r)
+	if err != nil {
+		return snapshots.Summary{}, err
+	}
+	err = source.Each(func(k terms.Key, rec state.Record, gaps []state.Gap) error {
+		keys.Put(k, rec)
+		if len(gaps) > 0 {
+			keys.PutGaps(k, gaps)
+		}
+		return nil
+	})
+	return source.Summary(), err
 }
-
-func (c *collector) Head(applied uint64, meta *state.Meta) error {
-	c.applied, c.meta = applied, meta
-	return nil
-}
-func (c *collector) Record(k terms.Key, r state.Record, g []state.Gap) error {
-	c.keys.Put(k, r)
-	c.keys.PutGaps(k, g)
-	return nil
-}
-func (c *collector) Finish() error { c.finished = true; return nil }
 
 func FuzzSnapshot(f *testing.F) {
 	src := &mapSource{applied: 5, meta: testMeta(), keys: state.NewMapKeys()}
@@ -40,11 +41,7 @@ func FuzzSnapshot(f *testing.F) {
 	f.Add(b.Bytes())
 	f.Add([]byte(snapshots.SnapshotMagic))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		c := &collector{keys: state.NewMapKeys()}
-		_, err := snapshots.Read(bytes.NewReader(in), c)
-		if err == nil != c.finished {
-			t.Fatalf("finished %v, %v", c.finished, err)
-		}
+		_, err := readStream(bytes.NewReader(in), state.NewMapKeys())
 		var se *format.SnapshotError
 		if err != nil && !errors.As(err, &se) {
 			t.Fatalf("%T %v", err, err)

@@ -6,11 +6,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/fixtures"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
-	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -73,21 +71,8 @@ func upgraded(t *testing.T, st *state.State, log *raftlog.Log, last uint64) repl
 
 func loadState(t *testing.T, stream []byte) *state.State {
 	st := state.New(state.NewMapKeys())
-	sum, err := snapshots.Read(bytes.NewReader(stream), keysSink{st.Keys})
+	sum, err := readStream(bytes.NewReader(stream), st.Keys)
 	noError(t, err)
 	st.Meta, st.Applied = *sum.Meta, sum.Applied
 	return st
-}
-
-type keysSink struct{ state.Keys }
-
-func (keysSink) Head(uint64, *state.Meta) error { return nil }
-func (keysSink) Finish() error                  { return nil }
-
-func (s keysSink) Record(k terms.Key, rec state.Record, gaps []state.Gap) error {
-	s.Put(k, rec)
-	if len(gaps) > 0 {
-		s.PutGaps(k, append([]state.Gap(nil), gaps...))
-	}
-	return nil
 }

@@ -95,9 +95,9 @@ func buildState(path string, r io.Reader, check func(uint64, *state.Meta) error)
 	if err != nil {
 		return sum, err
 	}
-	b := &builder{path: path, db: db, check: check}
+	b := &builder{path: path, db: db}
 	if err = initState(db); err == nil {
-		sum, err = snapshots.Read(r, b)
+		sum, err = b.load(r, check)
 	}
 	if err == nil {
 		err = db.Sync()
@@ -112,25 +112,35 @@ func buildState(path string, r io.Reader, check func(uint64, *state.Meta) error)
 }
 
 type builder struct {
-	path  string
-	db    *bbolt.DB
-	check func(uint64, *state.Meta) error
-	head  []byte
-	meta  *state.Meta
-	keys  packer
+	path string
+	db   *bbolt.DB
+	keys packer
 }
 
-func (b *builder) Head(applied uint64, meta *state.Meta) error {
-	if b.check != nil {
-		if err := b.check(applied, meta); err != nil {
-			return &format.SnapshotError{What: "it is not for this node", Err: err}
+func (b *builder) load(r io.Reader, check func(uint64, *state.Meta) error) (sum snapshots.Summary, err error) {
+	source, err := snapshots.NewSource(r)
+	if err != nil {
+		return sum, err
+	}
+	applied, meta := source.Head()
+	if check != nil {
+		if err := check(applied, meta); err != nil {
+			return sum, &format.SnapshotError{What: "it is not for this node", Err: err}
 		}
 	}
-	b.head, b.meta = format.EncodeStoredHead(applied, meta), meta
-	return nil
+	if err := source.Each(b.add); err != nil {
+		return sum, err
+	}
+	if err := b.commit(); err != nil {
+		return sum, err
+	}
+	return source.Summary(), format.BoltError(b.path, "restore", b.db.Update(func(tx *bbolt.Tx) error {
+		head := format.EncodeStoredHead(applied, meta)
+		return errors.Join(requestLogsOf(meta).write(tx), parcels(meta.Parcels).write(tx), putMeta(tx, format.KeyState, head))
+	}))
 }
 
-func (b *builder) Record(k terms.Key, r state.Record, gaps []state.Gap) error {
+func (b *builder) add(k terms.Key, r state.Record, gaps []state.Gap) error {
 	if n := len(b.keys.items); n > 0 {
 		if last := blockOf(b.keys.items[n-1].key); last.space != k.Space || n >= restoreBatch && last != blockOf(k) {
 			if err := b.commit(); err != nil {
@@ -152,14 +162,5 @@ func (b *builder) commit() error {
 			return err
 		}
 		return w.Settle()
-	}))
-}
-
-func (b *builder) Finish() error {
-	if err := b.commit(); err != nil {
-		return err
-	}
-	return format.BoltError(b.path, "restore", b.db.Update(func(tx *bbolt.Tx) error {
-		return errors.Join(requestLogsOf(b.meta).write(tx), parcels(b.meta.Parcels).write(tx), putMeta(tx, format.KeyState, b.head))
 	}))
 }

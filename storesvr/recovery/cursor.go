@@ -61,13 +61,13 @@ func newCursor(ctx context.Context, c *Copy, share *Share, into []terms.Space) *
 	}
 	cur.next, cur.stop = iter.Pull(func(yield func(counter) bool) {
 		for i := 0; i < scans && cur.err == nil; i++ {
-			cur.err = c.each(ctx, func(n backup.Counter, issued terms.Seq, gaps []state.Gap) error {
+			cur.err = c.each(ctx, func(n backup.Counter) error {
 				if scanOf[n.Space.ID] != i {
 					return nil
 				}
 				if key, err := Locate(into, n); err != nil || key.Position() != n.Key.Position() {
 					share.Skipped = true
-				} else if !yield(counter{key: key, issued: issued, most: n.Most, bound: n.Bound, gaps: gaps, open: n.Most > issued, reserved: n.Reserved}) {
+				} else if !yield(counter{key: key, issued: n.Issued, most: n.Most, bound: n.Bound, gaps: n.Gaps, open: n.Most > n.Issued, reserved: n.Reserved}) {
 					return errStopped
 				}
 				return nil
@@ -91,7 +91,7 @@ func (c *cursor) advance() error {
 	return c.err
 }
 
-func (c *Copy) each(ctx context.Context, visit func(backup.Counter, terms.Seq, []state.Gap) error) error {
+func (c *Copy) each(ctx context.Context, visit func(backup.Counter) error) error {
 	if c.isEmpty() {
 		return nil
 	}
@@ -100,7 +100,7 @@ func (c *Copy) each(ctx context.Context, visit func(backup.Counter, terms.Seq, [
 		return fmt.Errorf("read %s again: %w", c.Name, err)
 	}
 	defer r.Close()
-	again, err := backup.ReadHistory(r, visit)
+	again, err := backup.Read(r, visit)
 	if err == nil && again.Checksum != c.Checksum {
 		err = errors.New("it has changed")
 	}

@@ -25,7 +25,7 @@ func (c *chunkWriter) parcels(all map[terms.Section][]string) error {
 	return nil
 }
 
-func (c *chunkReader) parcels(sections int) (all map[terms.Section][]string, err error) {
+func (c *Reader) parcels(sections int) (all map[terms.Section][]string, err error) {
 	for {
 		if next, _ := c.r.Peek(1); len(next) == 0 || next[0] != chunkParcel {
 			return all, nil

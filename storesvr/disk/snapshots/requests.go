@@ -23,7 +23,7 @@ func (c *chunkWriter) requests(kind byte, l *requestlog.Log) error {
 	return err
 }
 
-func (c *chunkReader) requests(want byte) (l requestlog.Log, err error) {
+func (c *Reader) requests(want byte) (l requestlog.Log, err error) {
 	if next, _ := c.r.Peek(1); len(next) == 0 || next[0] != want {
 		return l, nil
 	}
@@ -47,7 +47,7 @@ func (c *chunkReader) requests(want byte) (l requestlog.Log, err error) {
 // CopyWithoutRequests copies a snapshot, but leaves out its request IDs and parcels. A restore uses
 // neither, because they may be out of date.
 func CopyWithoutRequests(w io.Writer, r io.Reader) error {
-	in, out := &chunkReader{r: bufio.NewReaderSize(r, chunkTarget)}, &chunkWriter{w: w}
+	in, out := &Reader{r: bufio.NewReaderSize(r, chunkTarget)}, &chunkWriter{w: w}
 	header := make([]byte, len(SnapshotMagic)+4)
 	if err := in.read(header); err != nil {
 		return err

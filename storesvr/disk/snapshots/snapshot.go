@@ -49,14 +49,6 @@ type Source interface {
 	Each(func(terms.Key, state.Record, []state.Gap) error) error
 }
 
-// Sink receives a snapshot as it is read. The data must not be used before Finish, which is called
-// once all checks have passed.
-type Sink interface {
-	Head(applied uint64, meta *state.Meta) error
-	Record(terms.Key, state.Record, []state.Gap) error
-	Finish() error
-}
-
 // Summary describes the contents of a snapshot.
 type Summary struct {
 	Applied uint64
@@ -153,14 +145,15 @@ func (c *chunkWriter) trailer() error {
 	return c.chunk(chunkTrailer, t)
 }
 
-type chunkReader struct {
+// Reader is the Source of a snapshot stream.
+type Reader struct {
 	r   *bufio.Reader
 	buf []byte
 	sum Summary
 	n   uint64
 }
 
-func (c *chunkReader) read(b []byte) error {
+func (c *Reader) read(b []byte) error {
 	if _, err := io.ReadFull(c.r, b); err != nil {
 		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
@@ -173,7 +166,7 @@ func (c *chunkReader) read(b []byte) error {
 }
 
 // chunk reads and verifies the next chunk. The payload is valid until the next call.
-func (c *chunkReader) chunk() (kind byte, payload []byte, before Summary, err error) {
+func (c *Reader) chunk() (kind byte, payload []byte, before Summary, err error) {
 	before = c.sum
 	var h [chunkHeaderBytes]byte
 	if err := c.read(h[:]); err != nil {
@@ -201,12 +194,12 @@ func (c *chunkReader) chunk() (kind byte, payload []byte, before Summary, err er
 
 // ReadMeta returns a snapshot's metadata, without its request IDs and parcels. It may read beyond it.
 func ReadMeta(r io.Reader) (*state.Meta, error) {
-	c := &chunkReader{r: bufio.NewReader(r)}
+	c := &Reader{r: bufio.NewReader(r)}
 	_, meta, err := c.meta()
 	return meta, err
 }
 
-func (c *chunkReader) meta() (uint64, *state.Meta, error) {
+func (c *Reader) meta() (uint64, *state.Meta, error) {
 	b := make([]byte, len(SnapshotMagic)+4)
 	if err := c.read(b); err != nil {
 		return 0, nil, err
@@ -234,7 +227,7 @@ func (c *chunkReader) meta() (uint64, *state.Meta, error) {
 	return applied, meta, nil
 }
 
-func (c *chunkReader) head() (uint64, *state.Meta, error) {
+func (c *Reader) head() (uint64, *state.Meta, error) {
 	applied, meta, err := c.meta()
 	if err != nil {
 		return 0, nil, err
@@ -249,34 +242,21 @@ func (c *chunkReader) head() (uint64, *state.Meta, error) {
 	return applied, meta, err
 }
 
-// Read streams a snapshot into sink and verifies every part of it.
-func Read(r io.Reader, sink Sink) (Summary, error) {
-	c := &chunkReader{r: bufio.NewReaderSize(r, chunkTarget)}
-	applied, meta, err := c.head()
-	if err != nil {
-		return c.sum, err
-	}
-	if err := sink.Head(applied, meta); err != nil {
-		return c.sum, err
-	}
-	c.sum.Applied, c.sum.Meta = applied, meta
-	if err := c.Each(sink.Record); err != nil {
-		return c.sum, err
-	}
-	return c.sum, sink.Finish()
-}
-
-// NewSource reads the metadata at the start of a snapshot stream. The Each method of the returned
-// Source reads and verifies the rest, and may be called only once.
-func NewSource(r io.Reader) (_ Source, err error) {
-	c := &chunkReader{r: bufio.NewReaderSize(r, chunkTarget)}
+// NewSource reads the metadata at the start of a snapshot stream.
+func NewSource(r io.Reader) (_ *Reader, err error) {
+	c := &Reader{r: bufio.NewReaderSize(r, chunkTarget)}
 	c.sum.Applied, c.sum.Meta, err = c.head()
 	return c, err
 }
 
-func (c *chunkReader) Head() (uint64, *state.Meta) { return c.sum.Applied, c.sum.Meta }
+// Summary is complete once Each has succeeded.
+func (c *Reader) Summary() Summary { return c.sum }
 
-func (c *chunkReader) Each(each func(terms.Key, state.Record, []state.Gap) error) error {
+func (c *Reader) Head() (uint64, *state.Meta) { return c.sum.Applied, c.sum.Meta }
+
+// Each reads and verifies the rest of the stream, and may be called only once. The data must not be used before it
+// has succeeded.
+func (c *Reader) Each(each func(terms.Key, state.Record, []state.Gap) error) error {
 	var prev terms.Key
 	for {
 		kind, payload, before, err := c.chunk()
@@ -324,7 +304,7 @@ func nextItem(b []byte) (k terms.Key, value, rest []byte, err error) {
 	return k, b[w : w+int(n)], b[w+int(n):], nil
 }
 
-func (c *chunkReader) item(k terms.Key, value []byte, each func(terms.Key, state.Record, []state.Gap) error) error {
+func (c *Reader) item(k terms.Key, value []byte, each func(terms.Key, state.Record, []state.Gap) error) error {
 	r, gaps, err := codec.DecodeRecord(value)
 	if err != nil {
 		return err
@@ -333,7 +313,7 @@ func (c *chunkReader) item(k terms.Key, value []byte, each func(terms.Key, state
 	return each(k, r, gaps)
 }
 
-func (c *chunkReader) trailer(b []byte, before Summary) error {
+func (c *Reader) trailer(b []byte, before Summary) error {
 	if len(b) != 3*8+4 {
 		return &format.SnapshotError{What: fmt.Sprintf("trailer of %d bytes", len(b))}
 	}

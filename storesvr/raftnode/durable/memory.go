@@ -154,18 +154,28 @@ func (m *MemoryKeys) Snapshot(index uint64, meta *state.Meta) (SnapshotView, err
 	return &memoryView{applied: index, meta: meta.Clone(), keys: m.keys.Clone()}, nil
 }
 
-func (m *MemoryKeys) Stage(r io.Reader, check func(uint64, *state.Meta) error) (snapshots.Summary, func() error, error) {
-	b := &memoryBuilder{keys: state.NewMapKeys(), check: check}
-	sum, err := snapshots.Read(r, b)
+func (m *MemoryKeys) Stage(r io.Reader, check func(uint64, *state.Meta) error) (sum snapshots.Summary, swap func() error, err error) {
+	source, err := snapshots.NewSource(r)
+	if err == nil {
+		err = check(source.Head())
+	}
 	if err != nil {
 		return sum, nil, err
 	}
-	return sum, func() error {
+	keys := state.NewMapKeys()
+	err = source.Each(func(k terms.Key, r state.Record, gaps []state.Gap) error {
+		keys.Put(k, r)
+		if len(gaps) > 0 {
+			keys.PutGaps(k, gaps)
+		}
+		return nil
+	})
+	return source.Summary(), func() error {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.keys = b.keys
+		m.keys = keys
 		return nil
-	}, nil
+	}, err
 }
 
 func (m *MemoryKeys) Cut(f disk.Filter, after terms.Key, limit int) Cut {
@@ -214,28 +224,6 @@ func (v *memoryView) Each(f func(terms.Key, state.Record, []state.Gap) error) (e
 	v.keys.Each(func(k terms.Key, r state.Record) bool { err = f(k, r, v.keys.Gaps(k)); return err == nil })
 	return err
 }
-
-type memoryBuilder struct {
-	keys  *state.MapKeys
-	check func(uint64, *state.Meta) error
-}
-
-func (b *memoryBuilder) Head(applied uint64, meta *state.Meta) error {
-	if b.check == nil {
-		return nil
-	}
-	return b.check(applied, meta)
-}
-
-func (b *memoryBuilder) Record(k terms.Key, r state.Record, gaps []state.Gap) error {
-	b.keys.Put(k, r)
-	if len(gaps) > 0 {
-		b.keys.PutGaps(k, gaps)
-	}
-	return nil
-}
-
-func (b *memoryBuilder) Finish() error { return nil }
 
 // memorySnapshots keeps the newest complete snapshot. raft.InmemSnapshotStore is unsuitable because
 // it lists a snapshot that is still being written.

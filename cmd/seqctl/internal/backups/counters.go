@@ -45,7 +45,7 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Advancer, f
 		return err
 	}
 	defer f.Close()
-	_, err = backup.ReadHistory(f, func(c backup.Counter, issued terms.Seq, gaps []state.Gap) error {
+	_, err = backup.Read(f, func(c backup.Counter) error {
 		if c.Space.Kind == terms.KindName && c.Key.Hash() == [16]byte{} {
 			return nil // No name has this hash. Releases up to 0.6.0 let a caller advance it.
 		}
@@ -64,7 +64,7 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Advancer, f
 		if c.Key != fence {
 			c.Most = min(c.Most+terms.Seq(r.Margin), terms.MaxSeq)
 		}
-		return to.AddSteps(ctx, replay(target, issued, c.Most, gaps))
+		return to.AddSteps(ctx, replay(target, c.Issued, c.Most, c.Gaps))
 	})
 	return err
 }
