@@ -242,12 +242,3 @@ func (p *packer) encode(group blockID, items []item, size int) []item {
 	}
 	return nil
 }
-
-// putBlock stores a block, or removes it if it is empty.
-func putBlock(w *format.ChainWriter, id blockID, block []byte) error {
-	key := id.key()
-	if _, _, err := w.Find(key); err != nil {
-		return err
-	}
-	return w.Put(key, block)
-}

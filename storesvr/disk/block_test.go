@@ -200,15 +200,10 @@ func TestCursorReturnsRecordsInKeyOrder(t *testing.T) {
 		}
 		defer m.Close()
 		var got []KeyRecord
-		c, err := m.from(from)
-		for err == nil {
-			var kr KeyRecord
-			var more bool
-			if kr, more, err = c.next(); !more {
-				break
-			}
-			got = append(got, kr)
-		}
+		err = m.each(from, func(k terms.Key, r state.Record, _ []state.Gap) error {
+			got = append(got, KeyRecord{Key: k, Record: r})
+			return nil
+		})
 		at, _ := slices.BinarySearchFunc(all, from, func(r KeyRecord, k terms.Key) int { return r.Key.Compare(k) })
 		if err != nil || !slices.EqualFunc(got, all[at:], func(a, b KeyRecord) bool { return a.Key == b.Key && a.Record == b.Record }) {
 			rt.Fatalf("from %v: got %v, %v; want %v", from, got, err, all[at:])

@@ -6,6 +6,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/format"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
@@ -66,16 +67,22 @@ func (c *cursor) nextStored() error {
 	return c.block.next(&c.stored)
 }
 
-// next returns the next record.
-func (c *cursor) next() (kr KeyRecord, more bool, err error) {
+// each visits the records from a key on, in order.
+func (m *readView) each(first terms.Key, visit func(terms.Key, state.Record, []state.Gap) error) error {
+	c, err := m.from(first)
+	if err != nil {
+		return err
+	}
 	for {
-		more, err = c.nextKey()
-		if !more {
-			return kr, false, err
+		if more, err := c.nextKey(); !more {
+			return err
 		}
-		kr, more, err = c.record()
-		if more || err != nil {
-			return kr, more, err
+		kr, exists, err := c.record()
+		if exists {
+			err = visit(kr.Key, kr.Record, kr.Gaps)
+		}
+		if err != nil {
+			return err
 		}
 	}
 }

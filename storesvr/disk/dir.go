@@ -235,11 +235,8 @@ func (d *Dir) checkNoDataFiles() error {
 // make the node forget its vote or its reserved numbers. The log itself knows whether it needs raft.wal.
 func (d *Dir) checkDataFilesExist() error {
 	for _, f := range []string{format.StateFile, format.RaftFile} {
-		if _, err := os.Lstat(filepath.Join(d.Path, f)); err != nil {
-			if errors.Is(err, fs.ErrNotExist) {
-				return &format.MissingError{Path: filepath.Join(d.Path, f), Reason: "this node has run before, but the file is gone", Remedy: format.RemedyWipe}
-			}
-			return &format.IOError{Path: filepath.Join(d.Path, f), Op: "stat", Err: err}
+		if found, err := exists(filepath.Join(d.Path, f)); !found {
+			return cmp.Or[error](err, &format.MissingError{Path: filepath.Join(d.Path, f), Reason: "this node has run before, but the file is gone", Remedy: format.RemedyWipe})
 		}
 	}
 	return nil

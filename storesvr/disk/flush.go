@@ -173,5 +173,5 @@ func (f *flush) mergeBlock(r *format.Chain, w *format.ChainWriter, id blockID, l
 	if err := f.keys.merge(old, f.changed); err != nil {
 		return err
 	}
-	return f.keys.pack(id, func(id blockID, block []byte) error { return putBlock(w, id, block) })
+	return f.keys.pack(id, func(id blockID, block []byte) error { return w.Put(id.key(), block) })
 }

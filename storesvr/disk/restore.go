@@ -158,7 +158,7 @@ func (b *builder) commit() error {
 	}
 	return format.BoltError(b.path, "restore", b.db.Update(func(tx *bbolt.Tx) error {
 		w := format.ChangeChain(format.NewTx(tx, nil))
-		if err := b.keys.pack(blockOf(b.keys.items[0].key), func(id blockID, block []byte) error { return putBlock(w, id, block) }); err != nil {
+		if err := b.keys.pack(blockOf(b.keys.items[0].key), func(id blockID, block []byte) error { return w.Put(id.key(), block) }); err != nil {
 			return err
 		}
 		return w.Settle()

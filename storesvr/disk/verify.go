@@ -115,22 +115,17 @@ func verifyState(path string, tx *format.Tx, rep *Report) error {
 		return err
 	}
 	m := readView{path: path, tx: tx, runs: unflushed.runs}
-	records, err := m.from(terms.Key{})
-	for err == nil {
-		var kr KeyRecord
-		var more bool
-		if kr, more, err = records.next(); err != nil || !more {
-			break
-		}
+	err = m.each(terms.Key{}, func(k terms.Key, rec state.Record, gaps []state.Gap) error {
 		if len(st.Meta.Sections) == 0 {
 			return &format.CorruptError{Path: path, What: "keys without a bootstrapped state"}
 		}
-		if err := state.CheckKey(st, kr.Key, kr.Record, kr.Gaps); err != nil {
+		if err := state.CheckKey(st, k, rec, gaps); err != nil {
 			return &format.CorruptError{Path: path, What: "invariant", Err: err}
 		}
-		h.Write(codec.EncodeRecord(format.AppendKey(nil, kr.Key), kr.Record, kr.Gaps))
+		h.Write(codec.EncodeRecord(format.AppendKey(nil, k), rec, gaps))
 		rep.Keys++
-	}
+		return nil
+	})
 	if err != nil {
 		return err
 	}

@@ -72,23 +72,7 @@ func (v *View) Head() (uint64, *state.Meta) { return v.applied, &v.meta }
 
 // Each visits all keys in order.
 func (v *View) Each(f func(terms.Key, state.Record, []state.Gap) error) error {
-	var ferr error
-	err := format.Guard(v.path, "read", func() error {
-		c, err := v.from(terms.Key{})
-		for err == nil && ferr == nil {
-			var kr KeyRecord
-			var more bool
-			if kr, more, err = c.next(); !more {
-				break
-			}
-			ferr = f(kr.Key, kr.Record, kr.Gaps)
-		}
-		return err
-	})
-	if ferr != nil {
-		return ferr
-	}
-	return err
+	return format.Guard(v.path, "read", func() error { return v.each(terms.Key{}, f) })
 }
 
 // Filter selects which records a scan returns.

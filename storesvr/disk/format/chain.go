@@ -145,7 +145,7 @@ func (c *Chain) take(key, sealed []byte) (err error) {
 }
 
 // ChainWriter modifies entries in ascending key order and keeps their links valid. The caller calls
-// Find before each Put, and Settle at the end.
+// Settle at the end.
 type ChainWriter struct {
 	bucket *bbolt.Bucket
 	cursor *chainCursor
@@ -170,38 +170,41 @@ func StartChain(b *bbolt.Bucket) error {
 	return b.Put(l.Key, l.Sealed())
 }
 
-// Find returns the value of key. Successive calls must pass keys in ascending order.
-func (w *ChainWriter) Find(key []byte) (value []byte, known bool, err error) {
+// find sets w.found to the entry of key, if there is one.
+func (w *ChainWriter) find(key []byte) (err error) {
 	w.found = Link{}
 	if bytes.Equal(key, w.last.Key) {
 		if err := w.Settle(); err != nil {
-			return nil, false, err
+			return err
 		}
 	}
 	if w.last.Key != nil && (w.after == nil || bytes.Compare(key, w.after) < 0) {
-		return nil, false, nil // the key falls between two linked entries, so it does not exist
+		return nil // the key falls between two linked entries, so it does not exist
 	}
 	if !bytes.Equal(key, w.after) {
 		if err := w.Settle(); err != nil {
-			return nil, false, err
+			return err
 		}
 	}
 	at, sealed := w.cursor.Seek(key)
 	if bytes.Equal(at, key) {
 		w.found, err = w.cursor.tx.open(at, sealed)
-		return w.found.Value, err == nil, err
+		return err
 	}
 	if w.last.Key != nil {
-		return nil, false, ErrChain // an entry was lost: the previous entry links to a key that is not stored
+		return ErrChain // an entry was lost: the previous entry links to a key that is not stored
 	}
 	w.last, err = w.cursor.before(key, at)
 	w.after = at
-	return nil, false, err
+	return err
 }
 
-// Put sets the value of the key that was just passed to Find. An empty value removes the key. Put
-// retains key.
+// Put sets the value of a key, or removes the key if the value is empty. Successive calls must pass keys in
+// ascending order. Put retains key.
 func (w *ChainWriter) Put(key, value []byte) error {
+	if err := w.find(key); err != nil {
+		return err
+	}
 	if len(value) == 0 {
 		return w.remove(key)
 	}

@@ -31,11 +31,12 @@ func ReadPages(path string, visit visitor) error {
 	if err != nil {
 		return err
 	}
-	p, release, err := newPageReader(f, header)
+	data, release, err := fileBytes(f, int(header.Pages)*int(header.pageSize))
 	if err != nil {
 		return &IOError{Path: path, Op: "map", Err: err}
 	}
 	defer release()
+	p := pageReaderOf(data, header)
 	p.visit = visit
 	return Guard(path, "its pages cannot be read", func() error {
 		err := p.read(header)
@@ -60,13 +61,6 @@ type pageReader struct {
 	seen  []uint64
 	visit visitor
 	last  []byte
-}
-
-// newPageReader memory-maps the file's pages. The reader is valid until the returned function is
-// called.
-func newPageReader(f *os.File, h *boltMeta) (p *pageReader, release func(), err error) {
-	data, release, err := fileBytes(f, int(h.Pages)*int(h.pageSize))
-	return pageReaderOf(data, h), release, err
 }
 
 func pageReaderOf(data []byte, h *boltMeta) *pageReader {

@@ -23,13 +23,9 @@ func EncodeRecords(dst []byte, records []state.KeyedRecord) []byte {
 }
 
 // DecodeRecords reads what EncodeRecords wrote; its error is a *pack.Error.
-func DecodeRecords(b []byte) ([]state.KeyedRecord, error) {
-	r := newVersionedReader("records", b)
-	records := r.keyedRecords()
-	if err := r.End(); err != nil {
-		return nil, err
-	}
-	return records, nil
+func DecodeRecords(b []byte) (records []state.KeyedRecord, err error) {
+	err = decode("records", b, &records)
+	return records, err
 }
 
 func putKeyedRecords(dst []byte, records []state.KeyedRecord) []byte {
