@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
@@ -21,7 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/moves"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
-	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/logwriter"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -57,7 +56,7 @@ type Node struct {
 
 // Start runs a node on the given storage, which the node closes when it stops. If Start fails, it
 // closes the storage and the transport.
-func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
+func Start(cfg Config, st durable.Storage, tr logwriter.Network) (*Node, error) {
 	sections, spaces := cfg.Sections, cfg.Spaces
 	if len(cfg.Directory) > 0 {
 		spaces = nil // an added Set fetches its key spaces from the directory Set
@@ -66,7 +65,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	policy := backup.Retention{Prefix: backup.FilePrefix(cfg.Set, cfg.ID), Every: cfg.BackupEvery, Keep: cfg.BackupKeep}
 	uploads, badURL := offsite.New(cfg.BackupDir, cfg.BackupURL, policy, cfg.Logger)
 	if err := cmp.Or(cfg.validate(), badURL); err != nil {
-		return nil, errors.Join(err, guard.CloseTransport(tr), st.Close())
+		return nil, errors.Join(err, tr.Close(), st.Close())
 	}
 	cfg.Logger = cfg.Logger.With(zap.String("set", cfg.Set), zap.String("store", cfg.ID))
 	changed := notify.NewSignal()

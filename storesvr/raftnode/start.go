@@ -18,7 +18,7 @@ import (
 
 // Start starts a node on new or existing storage, and takes ownership of the storage. On an error,
 // it closes the storage and the transport.
-func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
+func Start(cfg Config, st durable.Storage, tr logwriter.Network) (*Group, error) {
 	g := &Group{
 		calls: calls{cfg: cfg, inFlight: notify.NewInFlight(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts(), acks: logwriter.NewAcks()},
 		st:    st, log: cfg.Logger, leadership: make(chan bool, 16),
@@ -28,12 +28,12 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
 	g.compared = newComparison(g)
 	g.host = &host{Group: g, existingMembers: map[string]string{}, reportedAddrs: map[string]string{}, markedVerified: make(chan struct{})}
 	if err := g.start(tr); err != nil {
-		return nil, errors.Join(err, guard.CloseTransport(tr), st.Close())
+		return nil, errors.Join(err, tr.Close(), st.Close())
 	}
 	return g, nil
 }
 
-func (g *Group) start(tr raft.Transport) error {
+func (g *Group) start(tr logwriter.Network) error {
 	g.fsm = &fsm{
 		keys: g.st.Keys, identity: g.st.Identity, bugs: g.cfg.Bugs, log: g.log,
 		want:    g.cfg.Identity(),
@@ -56,7 +56,7 @@ func (g *Group) start(tr raft.Transport) error {
 	g.logs.Watermark, _ = g.st.Log.(guard.Watermark)
 	g.logs.Commit = g.commitIndex
 	g.fsm.fit, g.fsm.sized, g.fsm.pace = g.logs.Fit, g.spaceSnapshots, g.paceSnapshot
-	peers := &guard.Transport{Transport: tr, Log: &g.logs.Writing, Max: g.cfg.Timeout / guard.StuckShare, Contact: g.contact, Leaving: g.leaving, Leads: g.leadsTerm, Acks: g.acks}
+	peers := &guard.Transport{Network: tr, Log: &g.logs.Writing, Max: g.cfg.Timeout / guard.StuckShare, Contact: g.contact, Leaving: g.leaving, Leads: g.leadsTerm, Acks: g.acks}
 	peers.FollowersWait = func(term uint64) bool { return g.writer.Followers().AreWaiting(term, g.servers(), peers.Max) }
 	g.pipelines = &peers.Open
 	g.newcomer = guard.NewNewcomer(peers, quietTimeouts*g.cfg.Timeout, g.log, g.term, g.join, g.host.follow)
@@ -67,7 +67,7 @@ func (g *Group) start(tr raft.Transport) error {
 	stable := &guard.Stable{StableStore: g.st.Stable, Fail: g.fail}
 	var err error
 	if g.writer, err = g.newWriter(stable); err != nil {
-		return errors.Join(err, guard.CloseTransport(g.newcomer))
+		return errors.Join(err, g.newcomer.Close())
 	}
 	g.transport = logwriter.NewTransport(g.newcomer, g.writer, g.cfg.Bugs.CountUnwrittenEntries)
 	if g.raft, err = newRaft(g.raftConfig(), g.fsm, pacedLog{g.writer, g}, g.writer, snaps, g.transport); err != nil {
@@ -196,11 +196,8 @@ func (g *Group) leadsTerm(term uint64) bool {
 	return g.logs.Running.Load() && g.leads(term)
 }
 
-// The group and Raft find these optional methods by type assertion, and run without them if they are
-// missing.
+// The group finds these optional methods by type assertion, and runs without them if they are missing.
 var (
-	_ guard.Watermark   = (*raftlog.Log)(nil)
-	_ guard.Watermark   = (*durable.MemoryLog)(nil)
-	_ logwriter.Network = (*raftnet.Transport)(nil)
-	_ logwriter.Network = (*guard.Transport)(nil)
+	_ guard.Watermark = (*raftlog.Log)(nil)
+	_ guard.Watermark = (*durable.MemoryLog)(nil)
 )

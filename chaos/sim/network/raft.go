@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/logwriter"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
@@ -90,6 +91,7 @@ func (t *raftTransport) meet(peer *Process, at *raftTransport, args any) (p raft
 	return p, nil
 }
 
+func (t *raftTransport) Close() error                  { return nil }
 func (t *raftTransport) Consumer() <-chan raft.RPC     { return t.consumer }
 func (t *raftTransport) LocalAddr() raft.ServerAddress { return t.addr }
 func (t *raftTransport) EncodePeer(_ raft.ServerID, a raft.ServerAddress) []byte {
@@ -267,7 +269,6 @@ func raftExchange[R any](
 }
 
 var (
-	_ raft.Transport     = (*raftTransport)(nil)
-	_ raft.WithPreVote   = (*raftTransport)(nil)
+	_ logwriter.Network  = (*raftTransport)(nil)
 	_ raftnet.Introducer = (*raftTransport)(nil)
 )

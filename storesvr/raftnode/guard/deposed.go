@@ -14,7 +14,7 @@ var errDeposed = errors.New("this node is no longer the leader of the request's 
 // follower rejects such requests by their term, but a wiped node has forgotten the current term and
 // would accept them.
 func (s *Transport) deposed(term uint64) error {
-	if s.Leads != nil && !s.Leads(term) {
+	if !s.Leads(term) {
 		return errDeposed
 	}
 	return nil
@@ -25,5 +25,5 @@ func (s *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, q *
 	if err := s.deposed(q.Term); err != nil {
 		return err
 	}
-	return s.Transport.InstallSnapshot(id, to, q, r, data)
+	return s.Network.InstallSnapshot(id, to, q, r, data)
 }

@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/logwriter"
 )
 
 type countingTransport struct {
-	raft.Transport
+	logwriter.Network
 	sent    int
 	respond func() error
 }
@@ -45,14 +47,14 @@ func (p *countingPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.Appen
 func TestDeposedLeaderDoesNotReplicate(t *testing.T) {
 	const current = 8
 	network := &countingTransport{}
-	tr := &Transport{Transport: network, Log: &writeTimer{}, Max: time.Second, Leads: func(term uint64) bool { return term == current }}
+	tr := &Transport{Network: network, Acks: logwriter.NewAcks(), Log: &writeTimer{}, Max: time.Second, Leads: func(term uint64) bool { return term == current }}
 	pipeline, err := tr.AppendEntriesPipeline("s2", "s2:7120")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, send := range map[string]func(term uint64) error{
 		"entries": func(term uint64) error {
-			return tr.AppendEntries("s2", "s2:7120", &raft.AppendEntriesRequest{Term: term, PrevLogEntry: 1}, nil)
+			return tr.AppendEntries("s2", "s2:7120", &raft.AppendEntriesRequest{Term: term, PrevLogEntry: 1}, &raft.AppendEntriesResponse{})
 		},
 		"pipelined entries": func(term uint64) error {
 			_, err := pipeline.AppendEntries(&raft.AppendEntriesRequest{Term: term, PrevLogEntry: 1}, nil)
@@ -75,7 +77,7 @@ func TestDeposedLeaderDoesNotReplicate(t *testing.T) {
 func TestFailedHeartbeatFromOldTermDoesNotMarkPeerUnresponsive(t *testing.T) {
 	current := uint64(8)
 	network := &countingTransport{}
-	tr := &Transport{Transport: network, Log: &writeTimer{}, Max: time.Second, Contact: NewContacts(), Leads: func(term uint64) bool { return term == current }}
+	tr := &Transport{Network: network, Acks: logwriter.NewAcks(), Log: &writeTimer{}, Max: time.Second, Contact: NewContacts(), Leads: func(term uint64) bool { return term == current }}
 	timeout := func() error { return errors.New("timeout") }
 	for _, step := range []struct {
 		name    string
@@ -90,7 +92,7 @@ func TestFailedHeartbeatFromOldTermDoesNotMarkPeerUnresponsive(t *testing.T) {
 		{"a timeout in the new term", 9, timeout, true},
 	} {
 		network.respond = step.respond
-		_ = tr.AppendEntries("s2", "s2:7120", &raft.AppendEntriesRequest{Term: step.term}, nil)
+		_ = tr.AppendEntries("s2", "s2:7120", &raft.AppendEntriesRequest{Term: step.term}, &raft.AppendEntriesResponse{})
 		if silent := tr.Contact.Since("s2") > 0; silent != step.silent {
 			t.Errorf("after %s: silent is %v", step.name, silent)
 		}

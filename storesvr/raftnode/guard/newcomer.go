@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/logwriter"
 )
 
 // Newcomer is a transport wrapper that keeps a wiped or rolled-back node from voting until it has
@@ -26,7 +28,7 @@ import (
 // the leader's log is not enough, because this node may have helped to commit the rest. Once the
 // node has recorded on disk that it has caught up, Newcomer passes all requests through.
 type Newcomer struct {
-	raft.Transport
+	logwriter.Network
 	log   *zap.Logger
 	quiet time.Duration
 	term  func() uint64
@@ -64,9 +66,9 @@ var (
 	errRaftStopped = errors.New("this node is stopping")
 )
 
-func NewNewcomer(tr raft.Transport, quiet time.Duration, log *zap.Logger, term func() uint64, joined func() error, follow func(raft.Server) error) *Newcomer {
+func NewNewcomer(tr logwriter.Network, quiet time.Duration, log *zap.Logger, term func() uint64, joined func() error, follow func(raft.Server) error) *Newcomer {
 	n := &Newcomer{
-		Transport: tr, log: log, quiet: quiet, since: time.Now(), term: term, joined: joined, follow: follow,
+		Network: tr, log: log, quiet: quiet, since: time.Now(), term: term, joined: joined, follow: follow,
 		out: make(chan raft.RPC), stop: make(chan struct{}),
 	}
 	tr.SetHeartbeatHandler(n.handleHeartbeat)
@@ -89,27 +91,22 @@ func (n *Newcomer) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.
 	if !n.CaughtUp.Load() {
 		return errNotElected
 	}
-	return n.Transport.RequestVote(id, to, q, r)
+	return n.Network.RequestVote(id, to, q, r)
 }
 
-// RequestPreVote is like RequestVote for pre-votes. It must be forwarded explicitly, because
-// raft.Transport does not include it.
+// RequestPreVote is like RequestVote for pre-votes.
 func (n *Newcomer) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
 	if !n.CaughtUp.Load() {
 		return errNotElected
 	}
-	pv, ok := n.Transport.(raft.WithPreVote)
-	if !ok {
-		return errors.New("the transport has no pre-vote")
-	}
-	return pv.RequestPreVote(id, to, q, r)
+	return n.Network.RequestPreVote(id, to, q, r)
 }
 
 // Close stops forwarding requests and closes the transport.
 func (n *Newcomer) Close() error {
 	n.once.Do(func() { close(n.stop) })
 	n.wg.Wait()
-	return CloseTransport(n.Transport)
+	return n.Network.Close()
 }
 
 func (n *Newcomer) run() {
@@ -117,7 +114,7 @@ func (n *Newcomer) run() {
 		select {
 		case <-n.stop:
 			return
-		case rpc, ok := <-n.Transport.Consumer():
+		case rpc, ok := <-n.Network.Consumer():
 			if !ok {
 				return
 			}

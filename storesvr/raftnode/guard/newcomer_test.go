@@ -10,14 +10,17 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/logwriter"
 )
 
 type replier struct {
-	raft.Transport
+	logwriter.Network
 	c chan raft.RPC
 }
 
 func (r *replier) Consumer() <-chan raft.RPC          { return r.c }
+func (r *replier) Close() error                       { return nil }
 func (r *replier) SetHeartbeatHandler(func(raft.RPC)) {}
 func (r *replier) DecodePeer(b []byte) raft.ServerAddress {
 	return raft.ServerAddress(b)

@@ -37,10 +37,10 @@ func (w *writeTimer) elapsed() time.Duration {
 // stay leader without committing anything, and all AllocSvr leases would expire. Without
 // heartbeats, the other stores elect a healthy leader in time.
 type Transport struct {
-	raft.Transport
+	logwriter.Network
 	Log *writeTimer
 	Max time.Duration
-	// FollowersWait, if set, reports whether the followers have finished the write that the leader of a
+	// FollowersWait reports whether the followers have finished the write that the leader of a
 	// term is stuck in. Otherwise their disks are no better, and the leader keeps sending.
 	FollowersWait func(term uint64) bool
 	// Open tracks the open pipelines, so that a stopping node can close them.
@@ -48,16 +48,15 @@ type Transport struct {
 	// Contact tracks the unresponsive peers. Closing Leaving cancels all waits for those peers.
 	Contact *Contacts
 	Leaving <-chan struct{}
-	// Leads reports whether this node is the leader in the given term. If Leads is nil, the
-	// transport assumes that it is.
+	// Leads reports whether this node is the leader in the given term.
 	Leads func(term uint64) bool
-	// Acks, if set, records the replies. Pipelined ones are left out: heartbeats are enough to
+	// Acks records the replies. Pipelined ones are left out: heartbeats are enough to
 	// confirm leadership, and they do not wait for a follower's disk.
 	Acks *logwriter.Acks
 }
 
 func (s *Transport) stuck(term uint64) error {
-	if d := s.Log.elapsed(); d > s.Max && (s.FollowersWait == nil || s.FollowersWait(term)) {
+	if d := s.Log.elapsed(); d > s.Max && s.FollowersWait(term) {
 		return fmt.Errorf("a write to the raft log has been pending for %v: another store should lead; check this one's disk", d.Round(time.Millisecond))
 	}
 	return nil
@@ -85,11 +84,8 @@ func (s *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *ra
 }
 
 func (s *Transport) send(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
-	if s.Acks == nil {
-		return s.Transport.AppendEntries(id, to, q, r)
-	}
 	sent := s.Acks.Mark()
-	err := s.Transport.AppendEntries(id, to, q, r)
+	err := s.Network.AppendEntries(id, to, q, r)
 	if err == nil && r.Success && r.Term == q.Term {
 		s.Acks.Record(id, sent, q.Term)
 	}
@@ -99,7 +95,7 @@ func (s *Transport) send(id raft.ServerID, to raft.ServerAddress, q *raft.Append
 // AppendEntriesPipeline opens a pipeline that stops sending when the leader is deposed or its disk
 // is stuck. Followers would otherwise treat its requests as heartbeats.
 func (s *Transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
-	p, err := s.Transport.AppendEntriesPipeline(id, to)
+	p, err := s.Network.AppendEntriesPipeline(id, to)
 	if err != nil {
 		return nil, err
 	}
@@ -125,24 +121,4 @@ func (p *stuckPipeline) AppendEntries(q *raft.AppendEntriesRequest, r *raft.Appe
 func (p *stuckPipeline) Close() error {
 	p.s.Open.remove(p.AppendPipeline)
 	return p.AppendPipeline.Close()
-}
-
-// RequestPreVote forwards a pre-vote request. It must be forwarded explicitly, because
-// raft.Transport does not include it.
-func (s *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
-	pv, ok := s.Transport.(raft.WithPreVote)
-	if !ok {
-		return errors.New("the transport has no pre-vote")
-	}
-	return pv.RequestPreVote(id, to, q, r)
-}
-
-// Close closes the underlying transport.
-func (s *Transport) Close() error { return CloseTransport(s.Transport) }
-
-func CloseTransport(tr raft.Transport) error {
-	if c, ok := tr.(raft.WithClose); ok {
-		return c.Close()
-	}
-	return nil
 }

@@ -23,7 +23,7 @@ func (l *streamLayer) dialMember(node, recorded string, timeout time.Duration) (
 	others, open := h.Whereabouts(node)
 	others = slices.DeleteFunc(others, func(addr string) bool { return addr == recorded })
 	if open || len(others) == 0 {
-		return l.dial(node, recorded, timeout, nil)
+		return l.dial(h, node, recorded, timeout, nil)
 	}
 	addrs := append([]string{recorded}, others...)
 	if i := slices.Index(addrs, l.reachedAt(node)); i > 0 {
@@ -35,7 +35,7 @@ func (l *streamLayer) dialMember(node, recorded string, timeout time.Duration) (
 		if addr == recorded {
 			check = nil
 		}
-		conn, p, err := l.dial(node, addr, min(timeout, 2*callbackTimeout), check)
+		conn, p, err := l.dial(h, node, addr, min(timeout, 2*callbackTimeout), check)
 		if err == nil {
 			return conn, p, nil
 		}
