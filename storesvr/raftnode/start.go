@@ -93,7 +93,6 @@ func (g *Group) start(tr logwriter.Network) error {
 	g.wg.Go(g.compared.run)
 	g.wg.Go(g.compactByBytes)
 	g.wg.Go(g.enableWAL)
-	g.wg.Go(func() { g.contact.Run(g.leaving) })
 	return nil
 }
 

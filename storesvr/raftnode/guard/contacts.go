@@ -14,7 +14,6 @@ const silentPeerWait = time.Second
 
 // Contacts tracks which peers do not answer the leader's heartbeats.
 type Contacts struct {
-	events   chan raft.Observation
 	Observer *raft.Observer
 	// changed is signaled when a peer is no longer considered unresponsive.
 	changed *notify.Signal
@@ -24,39 +23,27 @@ type Contacts struct {
 }
 
 func NewContacts() *Contacts {
-	c := &Contacts{events: make(chan raft.Observation, 64), changed: notify.NewSignal(), lost: map[raft.ServerID]time.Time{}}
-	c.Observer = raft.NewObserver(c.events, false, func(o *raft.Observation) bool {
-		switch o.Data.(type) {
-		case raft.RaftState, raft.PeerObservation:
-			return true
-		}
+	c := &Contacts{changed: notify.NewSignal(), lost: map[raft.ServerID]time.Time{}}
+	// Raft calls the filter for each observation, so no channel is needed.
+	c.Observer = raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+		c.note(o)
 		return false
 	})
 	return c
 }
 
-func (c *Contacts) Run(until <-chan struct{}) {
-	for {
-		select {
-		case <-until:
-			return
-		case o := <-c.events:
-			c.note(o)
-		}
-	}
-}
-
-func (c *Contacts) note(o raft.Observation) {
-	defer c.changed.Give()
+func (c *Contacts) note(o *raft.Observation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch d := o.Data.(type) {
 	case raft.PeerObservation:
 		if d.Removed {
 			delete(c.lost, d.Peer.ID)
+			c.changed.Give()
 		}
 	case raft.RaftState: // this node gained or lost leadership, so forget which peers missed heartbeats
 		clear(c.lost)
+		c.changed.Give()
 	}
 }
 
