@@ -56,7 +56,7 @@ func startCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error
 		cfg: &store, store: n.store, dialer: dialerOf(store.Certs), contacts: alloc.Stores,
 		surveyed: make(chan struct{}), refused: notify.NewFailure(),
 	}
-	alloc.store = localStore{store.RPCAddr, n.store.Leader().Store()}
+	alloc.store = localStore{store.RPCAddr, n.store.Leader()}
 	if n.alloc, err = startAlloc(alloc, n.storeReady, n.admission, n.store.Collector()); err != nil {
 		n.store.Kill()
 		return nil, err

@@ -100,7 +100,7 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	s.admin = &storeAdmin{Service: s.Admin(), node: s.Node, id: cfg.ID, conns: leaderconn.New(as.Admin)}
 	undo.add(s.admin.conns.Close)
 	if s.rpc, err = rpc.Serve(cfg.RPC, rpc.Services{
-		Seq: s.Leader().Routes(), Store: s.Leader().Store(), Admin: s.admin, Sets: s.Moves(), SetAdmin: s.admin, Control: s.admin,
+		Seq: s.Leader().Routes(), Store: s.Leader(), Admin: s.admin, Sets: s.Moves(), SetAdmin: s.admin, Control: s.admin,
 	}, rpc.Options{MaxMessageBytes: cfg.MaxMessageBytes, TLS: portTLS(cfg.Certs, rpc.ALPN), Guard: cfg.Guard, Identity: identity, Logger: cfg.Logger}); err != nil {
 		return nil, err
 	}

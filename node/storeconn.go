@@ -42,7 +42,7 @@ func (c storeConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 }
 
 // The RPC server offers commit streams only if the store service has this optional interface.
-var _ commitstream.Executor = (*leader.Store)(nil)
+var _ commitstream.Executor = (*leader.Leader)(nil)
 
 // CommitStream implements allocsvr.StoreConn.
 func (c storeConn) CommitStream() commitstream.Stream {

@@ -35,7 +35,7 @@ func dialSessionAs(n *Node, c access.Caller) *pipe {
 	p := &pipe{up: make(chan *seqpb.SessionUp, 16), down: make(chan *seqpb.SessionDown, 16), err: make(chan error, 1)}
 	p.ctx, p.cancel = context.WithCancel(access.With(context.Background(), c))
 	go func() {
-		err := n.leader.Store().Session(p)
+		err := n.leader.Session(p)
 		p.err <- err
 		close(p.down)
 		p.cancel()
@@ -218,7 +218,7 @@ func (n *Node) passOf(id terms.SessionID, node string) (pass []byte) {
 func executeBatch(n *Node, cluster string, b state.Batch) (state.Reply, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	rep, err := executeAt(ctx, n.leader.Store(), &seqpb.ExecuteRequest{ClusterId: cluster, Pass: n.passOf(b.Session, ""), Batch: codec.EncodeCommand(nil, b)})
+	rep, err := executeAt(ctx, n.leader, &seqpb.ExecuteRequest{ClusterId: cluster, Pass: n.passOf(b.Session, ""), Batch: codec.EncodeCommand(nil, b)})
 	if err != nil {
 		return state.Reply{}, err
 	}
@@ -363,7 +363,7 @@ func (a *alloc) crash() {
 }
 
 // executeAt commits a batch, and waits for its outcome.
-func executeAt(ctx context.Context, at *leader.Store, q *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error) {
+func executeAt(ctx context.Context, at *leader.Leader, q *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error) {
 	type outcome struct {
 		rep *seqpb.ExecuteReply
 		err error

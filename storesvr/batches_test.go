@@ -29,7 +29,7 @@ func TestExecuteRejectsInvalidBatches(t *testing.T) {
 			"too many":    {ClusterId: id, Batch: codec.EncodeCommand(nil, many)},
 			"too long":    {ClusterId: id, Batch: make([]byte, raftnode.EntryMax+1)},
 		} {
-			rep, err := executeAt(t.Context(), n.leader.Store(), q)
+			rep, err := executeAt(t.Context(), n.leader, q)
 			if err != nil || rep.Refusal == nil || rep.Outcome != nil {
 				t.Errorf("%s: %v %v", name, rep, err)
 			}
@@ -93,7 +93,7 @@ func TestLeaderRejectsRequestsWithWrongSessionCredential(t *testing.T) {
 				{Session: 1, Incarnation: 1, Seq: math.MaxUint64},
 				{Session: 99, Incarnation: 1, Seq: 1, Acked: 1},
 			} {
-				rep, err := executeAt(t.Context(), n.leader.Store(), &seqpb.ExecuteRequest{ClusterId: a.welcome.ClusterId, Pass: pass, Batch: codec.EncodeCommand(nil, b)})
+				rep, err := executeAt(t.Context(), n.leader, &seqpb.ExecuteRequest{ClusterId: a.welcome.ClusterId, Pass: pass, Batch: codec.EncodeCommand(nil, b)})
 				if err != nil || rep.Refusal == nil {
 					t.Errorf("a batch of session %d with pass %x: %+v %v", b.Session, pass, rep, err)
 				}

@@ -293,7 +293,7 @@ func TestMigratingKeysToAnotherSetAndBackSkipsNoNumbers(t *testing.T) {
 			t.Errorf("the source still reserves: %+v", r)
 		}
 		for _, set := range []string{"s1", "s2"} {
-			rep, err := w.of[set].leader().leader.Store().Read(t.Context(), &seqpb.ReadRequest{ClusterId: a.welcome.ClusterId, Keys: []*seqpb.KeyRef{{Space: 1, Hi: 10}, {Space: 1, Hi: 900}}})
+			rep, err := w.of[set].leader().leader.Read(t.Context(), &seqpb.ReadRequest{ClusterId: a.welcome.ClusterId, Keys: []*seqpb.KeyRef{{Space: 1, Hi: 10}, {Space: 1, Hi: 900}}})
 			if err != nil || len(rep.Elsewhere) != 1 || rep.Elsewhere[0] != map[string]uint32{"s1": 0, "s2": 1}[set] {
 				t.Errorf("%s reads %v, %v", set, rep, err)
 			}

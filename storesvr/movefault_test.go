@@ -120,7 +120,7 @@ func TestMigratingKeysStayPausedUntilCrashedCoordinatorReturns(t *testing.T) {
 		if o := metaOf(t, n).Out[2]; o == nil || o.Phase != state.OutSealed {
 			t.Fatalf("without the directory a sealed part became %+v", o)
 		}
-		rep, err := n.leader.Store().Read(t.Context(), &seqpb.ReadRequest{ClusterId: b.welcome.ClusterId, Keys: []*seqpb.KeyRef{{Space: 1, Hi: 10}}})
+		rep, err := n.leader.Read(t.Context(), &seqpb.ReadRequest{ClusterId: b.welcome.ClusterId, Keys: []*seqpb.KeyRef{{Space: 1, Hi: 10}}})
 		if err != nil || len(rep.Elsewhere) != 1 {
 			t.Errorf("a sealed key was read: %v %v", rep, err)
 		}

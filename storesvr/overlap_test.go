@@ -87,7 +87,7 @@ func (a *alloc) sendTraffic(n *Node) *traffic {
 			b := state.Batch{Session: session, Incarnation: incarnation, Seq: a.seq}
 			a.mu.Unlock()
 			order, began := tr.sent.Add(1), time.Now()
-			n.leader.Store().StartExecute(&seqpb.ExecuteRequest{ClusterId: cluster, Pass: pass, Batch: codec.EncodeCommand(nil, b)}, func(rep *seqpb.ExecuteReply, err error) {
+			n.leader.StartExecute(&seqpb.ExecuteRequest{ClusterId: cluster, Pass: pass, Batch: codec.EncodeCommand(nil, b)}, func(rep *seqpb.ExecuteReply, err error) {
 				tr.answered.Add(1)
 				if err != nil || rep.Refusal != nil {
 					return

@@ -79,7 +79,7 @@ func TestLeadersBulkWorkGivesWayToWaitingCallers(t *testing.T) {
 		for _, waiting := range []uint32{0, 1} {
 			a.seq++
 			b := state.Batch{Session: 1, Incarnation: 1, Seq: a.seq, Ops: []state.Op{{Kind: state.OpReserve, Key: uid(1), Epoch: 1, Step: 10}}}
-			rep, err := executeAt(t.Context(), l.leader.Store(), &seqpb.ExecuteRequest{
+			rep, err := executeAt(t.Context(), l.leader, &seqpb.ExecuteRequest{
 				ClusterId: a.welcome.ClusterId, Pass: a.welcome.Pass, Batch: codec.EncodeCommand(nil, b), Waiting: waiting,
 			})
 			testenv.Must(t, err)

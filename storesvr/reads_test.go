@@ -21,18 +21,18 @@ func TestStoreReadReturnsCommittedCounterValues(t *testing.T) {
 		if _, err := a.execute(state.Op{Kind: state.OpReleaseKey, Key: uid(5), Epoch: 1, Cur: 9}); err != nil {
 			t.Fatal(err)
 		}
-		rep, err := g.leader().leader.Store().Read(t.Context(), &seqpb.ReadRequest{ClusterId: a.welcome.ClusterId, Keys: []*seqpb.KeyRef{{Space: 1, Hi: 5}, {Space: 1, Hi: 6}}})
+		rep, err := g.leader().leader.Read(t.Context(), &seqpb.ReadRequest{ClusterId: a.welcome.ClusterId, Keys: []*seqpb.KeyRef{{Space: 1, Hi: 5}, {Space: 1, Hi: 6}}})
 		if err != nil || rep.Refusal != nil || rep.Value[0] != 9 || rep.Value[1] != 0 {
 			t.Fatalf("%v %v", rep, err)
 		}
-		gaps, err := g.leader().leader.Store().ReadGaps(t.Context(), &seqpb.ReadGapsRequest{Keys: []*seqpb.KeyRef{{Space: 1, Hi: 5}}})
+		gaps, err := g.leader().leader.ReadGaps(t.Context(), &seqpb.ReadGapsRequest{Keys: []*seqpb.KeyRef{{Space: 1, Hi: 5}}})
 		if err != nil || gaps.Refusal != nil || len(gaps.Gaps) != 0 {
 			t.Fatalf("%v %v", gaps, err)
 		}
-		if rep, err := g.leader().leader.Store().Read(t.Context(), &seqpb.ReadRequest{ClusterId: "x"}); err != nil || rep.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER {
+		if rep, err := g.leader().leader.Read(t.Context(), &seqpb.ReadRequest{ClusterId: "x"}); err != nil || rep.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER {
 			t.Fatalf("%v %v", rep, err)
 		}
-		if _, err := g.leader().leader.Store().ReadGaps(t.Context(), &seqpb.ReadGapsRequest{}); err == nil {
+		if _, err := g.leader().leader.ReadGaps(t.Context(), &seqpb.ReadGapsRequest{}); err == nil {
 			t.Fatal("no key, no error")
 		}
 	})
@@ -44,7 +44,7 @@ func TestLeaderThatIsCutOffSendsNoPageOfATakeover(t *testing.T) {
 		q := &seqpb.ReadRequest{ClusterId: a.welcome.ClusterId, Granted: &seqpb.GrantedScan{Session: a.welcome.Session, Space: 1, Sections: []uint32{0}}}
 		for _, cut := range []bool{false, true} {
 			g.setCut(l.cfg.ID, cut)
-			if rep, err := l.leader.Store().Read(t.Context(), q); err != nil || (rep.Granted == nil) != cut {
+			if rep, err := l.leader.Read(t.Context(), q); err != nil || (rep.Granted == nil) != cut {
 				t.Errorf("cut off: %v; got %v, %v", cut, rep, err)
 			}
 		}
@@ -101,7 +101,7 @@ func TestLargeReadReleasesLockPeriodically(t *testing.T) {
 				waited++
 			}
 		}
-		if rep, err := n.leader.Store().Read(t.Context(), q); err != nil || len(rep.Value) != len(q.Keys) {
+		if rep, err := n.leader.Read(t.Context(), q); err != nil || len(rep.Value) != len(q.Keys) {
 			t.Fatalf("%v %v", rep, err)
 		}
 		if err := <-proposed; err != nil {

@@ -127,11 +127,11 @@ func TestFollowerRedirectsToLeader(t *testing.T) {
 		if a.refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NOT_LEADER || a.refusal.Leader != lead.cfg.RPCAddr {
 			t.Fatalf("%v", a.refusal)
 		}
-		rep, err := executeAt(t.Context(), f.leader.Store(), &seqpb.ExecuteRequest{})
+		rep, err := executeAt(t.Context(), f.leader, &seqpb.ExecuteRequest{})
 		if err != nil || rep.Refusal.GetLeader() != lead.cfg.RPCAddr {
 			t.Fatalf("%v %v", rep, err)
 		}
-		read, err := f.leader.Store().Read(t.Context(), &seqpb.ReadRequest{})
+		read, err := f.leader.Read(t.Context(), &seqpb.ReadRequest{})
 		if err != nil || read.Refusal.GetLeader() != lead.cfg.RPCAddr {
 			t.Fatalf("%v %v", read, err)
 		}

@@ -222,15 +222,15 @@ func TestLeaderRejectsDifferentBootstrapID(t *testing.T) {
 		}
 		for _, each := range g.nodes {
 			testenv.Eventually(t, time.Second, "its bootstrap ID", func() bool {
-				rep, err := each.leader.Store().Founding(t.Context(), &seqpb.FoundingRequest{})
+				rep, err := each.leader.Founding(t.Context(), &seqpb.FoundingRequest{})
 				return err == nil && rep.Founding == own.BootstrapID && rep.ClusterId == own.ClusterID && rep.Set == testSet
 			})
 		}
 		h := hello("a1")
 		h.Founding = "other"
 		a := g.attach(h)
-		ex, err1 := executeAt(t.Context(), n.leader.Store(), &seqpb.ExecuteRequest{ClusterId: own.ClusterID, Founding: "other"})
-		rd, err2 := n.leader.Store().Read(t.Context(), &seqpb.ReadRequest{ClusterId: own.ClusterID, Founding: "other"})
+		ex, err1 := executeAt(t.Context(), n.leader, &seqpb.ExecuteRequest{ClusterId: own.ClusterID, Founding: "other"})
+		rd, err2 := n.leader.Read(t.Context(), &seqpb.ReadRequest{ClusterId: own.ClusterID, Founding: "other"})
 		for _, r := range []*seqpb.Refusal{a.refusal, ex.GetRefusal(), rd.GetRefusal()} {
 			if r.GetCode() != seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING {
 				t.Errorf("got %+v (%v, %v)", r, err1, err2)

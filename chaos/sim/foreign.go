@@ -55,7 +55,7 @@ func (c *Cluster) startForeignCluster(id string) (stop func()) {
 	if err != nil {
 		panic(err)
 	}
-	c.net.Listen(storeProc, store.Leader().Store(), tr)
+	c.net.Listen(storeProc, store.Leader(), tr)
 	alloc, err := allocsvr.Start(allocsvr.Config{
 		Node: id, Cluster: clusterName, Addr: rpcAddr(id), Stores: []string{self.RPCAddr},
 		Region: region.NewHeap(foreignStore, 0), BootID: foreignStore, Clock: clock, Logger: zap.NewNop(),

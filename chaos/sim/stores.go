@@ -110,7 +110,7 @@ func (c *Cluster) tryStore(id string) error {
 	c.mu.Lock()
 	h.proc, h.node, h.died = p, node, died
 	c.mu.Unlock()
-	c.net.Listen(p, node.Leader().Store(), node.Leader().Routes(), node.Admin(), node.Moves(), tr)
+	c.net.Listen(p, node.Leader(), node.Leader().Routes(), node.Admin(), node.Moves(), tr)
 	return nil
 }
 

@@ -29,7 +29,7 @@ const (
 // An outcome is sent only after the batch is durable on a quorum and applied, so every later leader
 // knows its numbers. A refusal means that the batch was not applied. If leadership is lost in
 // between, done gets an error, and the next leader may or may not have the batch.
-func (l *Store) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error)) {
+func (l *Leader) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error)) {
 	refuse := func(r *seqpb.Refusal) {
 		l.counts.refused(r)
 		done(&seqpb.ExecuteReply{Refusal: r}, nil)
@@ -117,7 +117,7 @@ func (l *Leader) commitRound(batches []waitingBatch, proposed func()) ([]state.R
 // checkBatch keeps out of the log what the replicas could not decode or must not accept from this
 // caller. It does not check ownership, which may change before the batch is applied: the state
 // machine's fence does.
-func (l *Store) checkBatch(q *seqpb.ExecuteRequest) (state.Batch, *seqpb.Refusal) {
+func (l *Leader) checkBatch(q *seqpb.ExecuteRequest) (state.Batch, *seqpb.Refusal) {
 	if r := l.checkCaller(q.ClusterId, q.Founding); r != nil {
 		return state.Batch{}, r
 	}
@@ -144,7 +144,7 @@ func (l *Store) checkBatch(q *seqpb.ExecuteRequest) (state.Batch, *seqpb.Refusal
 
 // checkSession rejects a batch whose session has ended, whose session token is wrong, or whose
 // number is implausibly high.
-func (l *Store) checkSession(b *state.Batch, pass []byte) (r *seqpb.Refusal) {
+func (l *Leader) checkSession(b *state.Batch, pass []byte) (r *seqpb.Refusal) {
 	err := l.group.Read(func(st *state.State) {
 		ses, g := st.Meta.Sessions[b.Session], &st.Meta.Genesis
 		switch {
@@ -175,7 +175,7 @@ func (t *term) acted(id terms.SessionID, inc terms.Incarnation) {
 
 // ackBeforeCommit implements the injected bug AckBeforeCommit. It replies with the batch's
 // predicted outcome, and proposes the batch without waiting for the commit.
-func (l *Store) ackBeforeCommit(b state.Batch) (*seqpb.ExecuteReply, error) {
+func (l *Leader) ackBeforeCommit(b state.Batch) (*seqpb.ExecuteReply, error) {
 	var rep state.Reply
 	err := l.group.Read(func(st *state.State) {
 		guess := state.New(state.NewMapKeys())

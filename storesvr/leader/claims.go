@@ -33,7 +33,7 @@ type restarts struct {
 }
 
 // answerClaim sends the only message of a stream that began with a claim.
-func (l *Store) answerClaim(ctx context.Context, t *term, s seqpb.Store_SessionServer, h received) error {
+func (l *Leader) answerClaim(ctx context.Context, t *term, s seqpb.Store_SessionServer, h received) error {
 	again, err := t.claim(h.msg.Hello, h.at)
 	if errors.Is(err, errUnknownSession) {
 		// The AllocSvr may now discard its arena, so first see whether that proves the stores stale.

@@ -8,7 +8,7 @@ import (
 
 // readFeed returns the next changes of exact spaces. It needs no leadership check, because a store applies
 // only committed entries. An AllocSvr leaves a deposed leader when its heartbeats go unanswered.
-func (l *Store) readFeed(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
+func (l *Leader) readFeed(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
 	t := l.acting()
 	if t == nil {
 		return &seqpb.ReadReply{Refusal: l.Refusal()}, nil

@@ -98,13 +98,8 @@ type Leader struct {
 // Throttle returns the throttle of the bulk work that this store proposes.
 func (l *Leader) Throttle() *admission.Throttle { return &l.throttle }
 
-// Store implements the Store service, which AllocSvrs call.
-type Store struct{ *Leader }
-
-var _ seqpb.Store = (*Store)(nil)
-
-// Store returns the Leader's implementation of the Store service.
-func (l *Leader) Store() *Store { return &Store{l} }
+// A Leader implements the Store service, which AllocSvrs call.
+var _ seqpb.Store = (*Leader)(nil)
 
 // New makes a Leader, which serves until ctx ends.
 func New(ctx context.Context, cfg Config, g *raftnode.Group) *Leader {
@@ -198,7 +193,7 @@ func (l *Leader) Address() string {
 
 // Founding returns the bootstrap ID of this store's Set. Any store can serve the call, but only the
 // leader includes the member list.
-func (l *Store) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
+func (l *Leader) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
 	rep := &seqpb.FoundingReply{Node: l.cfg.Self.ID, RaftAddr: l.cfg.Self.RaftAddr, HasLog: len(l.group.Members()) > 0}
 	if raft := l.group.Status(); raft.Leads {
 		rep.Members = &seqpb.MemberList{Term: raft.Term}

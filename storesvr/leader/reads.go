@@ -19,7 +19,7 @@ const (
 )
 
 // Read returns the stored values of keys and, on request, their gaps. The read is linearizable.
-func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
+func (l *Leader) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
 	if len(q.Keys) > readKeysMax {
 		return nil, status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%d keys, at most %d are allowed", len(q.Keys), readKeysMax)
 	}
@@ -78,7 +78,7 @@ func reserved(st *state.State, k terms.Key) bool {
 
 // ReadGaps returns the recorded gaps (skipped numbers) and the bounds of keys. The read is linearizable. It needs
 // no cluster ID check, because the caller is already connected to this cluster's leader.
-func (l *Store) ReadGaps(ctx context.Context, q *seqpb.ReadGapsRequest) (*seqpb.ReadGapsReply, error) {
+func (l *Leader) ReadGaps(ctx context.Context, q *seqpb.ReadGapsRequest) (*seqpb.ReadGapsReply, error) {
 	if len(q.Keys) == 0 || len(q.Keys) > readKeysMax {
 		return nil, status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%d keys: want 1 to %d", len(q.Keys), readKeysMax)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func (l *Store) checkHello(h *seqpb.Hello) error {
+func (l *Leader) checkHello(h *seqpb.Hello) error {
 	var clusterID, bootstrapID string
 	if err := l.group.Read(func(st *state.State) {
 		clusterID, bootstrapID = st.Meta.Genesis.ClusterID, st.Meta.Genesis.BootstrapID

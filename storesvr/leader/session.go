@@ -75,7 +75,7 @@ func (st *stream) verified(number uint64) {
 
 // Session serves one AllocSvr's stream while this node is the leader. The stream's Recv must
 // unblock when Session returns, so that the receiving goroutine can exit.
-func (l *Store) Session(s seqpb.Store_SessionServer) error {
+func (l *Leader) Session(s seqpb.Store_SessionServer) error {
 	if !l.streams.Enter() {
 		return status.Refusef(seqpb.Code_CODE_NOT_READY, "%v", raftnode.ErrStopping)
 	}
@@ -148,7 +148,7 @@ func (l *Store) Session(s seqpb.Store_SessionServer) error {
 	return st.sendLoop(ctx, s)
 }
 
-func (l *Store) refuse(s seqpb.Store_SessionServer, err error) error {
+func (l *Leader) refuse(s seqpb.Store_SessionServer, err error) error {
 	r := l.RefusalOf(err)
 	if r == nil {
 		r = status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%v", err)
@@ -163,7 +163,7 @@ type received struct {
 	err error
 }
 
-func (l *Store) receive(s seqpb.Store_SessionServer) received {
+func (l *Leader) receive(s seqpb.Store_SessionServer) received {
 	m, err := s.Recv()
 	now := l.cfg.Clock.Now()
 	if err == nil {
@@ -172,7 +172,7 @@ func (l *Store) receive(s seqpb.Store_SessionServer) received {
 	return received{msg: m, at: now, err: err}
 }
 
-func (l *Store) awaitHello(ctx context.Context, hello <-chan received) received {
+func (l *Leader) awaitHello(ctx context.Context, hello <-chan received) received {
 	select {
 	case r := <-hello:
 		if r.err == nil && r.msg.GetHello() == nil {

@@ -131,7 +131,7 @@ func sendChunks(ctx context.Context, throttle *admission.Throttle, records []sta
 func (v *mover) awaitReleased(s *chunkCopy) error {
 	q := &seqpb.PartStateRequest{ClusterId: v.svc.clusterID(), Set: v.from, Move: uint64(v.id), WaitMs: uint32(releaseWait.Milliseconds())}
 	for {
-		rep, err := askSet(v.ctx, v.svc.client, v.from, releaseWait+setCallTimeout, func(ctx context.Context, c Conn) (*seqpb.PartStateReply, error) { return c.PartState(ctx, q) })
+		rep, err := askSet(v.ctx, v.svc, v.from, releaseWait+setCallTimeout, Conn.PartState, q)
 		if err != nil {
 			return err
 		}

@@ -10,7 +10,7 @@ import (
 
 // firstKeys returns the start of the ranges that holds a Set's first keys in them, up to the given
 // number, and how many that is.
-func (c *client) firstKeys(ctx context.Context, set string, ranges []sets.Range, most uint64) (
+func (svc *Service) firstKeys(ctx context.Context, set string, ranges []sets.Range, most uint64) (
 	first []sets.Range, keys uint64, err error,
 ) {
 	for _, r := range ranges {
@@ -21,7 +21,7 @@ func (c *client) firstKeys(ctx context.Context, set string, ranges []sets.Range,
 			q.Limit = uint32(min(most-keys, exportMax))
 		}
 		limitPage()
-		for rep, err := range c.pages(ctx, set, q) {
+		for rep, err := range svc.pages(ctx, set, q) {
 			if err != nil {
 				return nil, 0, err
 			}

@@ -1,7 +1,6 @@
 package moves
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -82,9 +81,7 @@ func (d *driver) pollDirectory(wait time.Duration) error {
 
 func (d *driver) askDirectory(q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, sets.Published, error) {
 	timeout := time.Duration(q.WaitMs)*time.Millisecond + setCallTimeout
-	rep, err := askSet(d.ctx, d.svc.client, d.svc.Home(), timeout, func(ctx context.Context, c Conn) (*seqpb.DirectoryReply, error) {
-		return c.Directory(ctx, q)
-	})
+	rep, err := askSet(d.ctx, d.svc, d.svc.Home(), timeout, Conn.Directory, q)
 	if err != nil {
 		return nil, sets.Published{}, err
 	}

@@ -63,7 +63,9 @@ type Conn interface {
 // Service serves the requests of other Sets, and provides the leader's background tasks for
 // migrations.
 type Service struct {
-	*client
+	cfg     Config
+	group   *raftnode.Group
+	others  *leaderconn.Conns[Conn]
 	ctx     context.Context
 	log     *zap.Logger
 	leader  *leader.Leader
@@ -78,7 +80,7 @@ type Service struct {
 // New makes a Service, which serves until ctx ends.
 func New(ctx context.Context, cfg Config, g *raftnode.Group, l *leader.Leader) *Service {
 	svc := &Service{
-		client: &client{cfg: cfg, group: g}, ctx: ctx, log: cfg.Logger, leader: l, changed: cfg.Changed, counts: newCounts(),
+		cfg: cfg, group: g, ctx: ctx, log: cfg.Logger, leader: l, changed: cfg.Changed, counts: newCounts(),
 		setWaits: make(chan struct{}, setWaitsMax), setCommands: make(chan struct{}, setCommandsMax),
 	}
 	svc.others = leaderconn.New(func(addr string) (Conn, error) {
@@ -128,12 +130,9 @@ type driver struct {
 // valid reply. Only the leader may answer, because a Set that replaces a lost one takes its ranges from
 // that map, and a follower may not know of the last migrated chunk.
 func (svc *Service) AwaitDirectory(ctx context.Context, log *zap.Logger) (*seqpb.DirectoryReply, sets.Published, error) {
+	q := &seqpb.DirectoryRequest{MaxVersion: state.MaxVersion, Cluster: svc.cfg.Cluster, ClusterId: svc.cfg.ClusterID, Linearizable: true}
 	for pauses := 0; ; pauses++ {
-		rep, err := askAt(ctx, svc.client, "", svc.cfg.Directory, setCallTimeout, func(ctx context.Context, c Conn) (*seqpb.DirectoryReply, error) {
-			return c.Directory(ctx, &seqpb.DirectoryRequest{
-				MaxVersion: state.MaxVersion, Cluster: svc.cfg.Cluster, ClusterId: svc.cfg.ClusterID, Linearizable: true,
-			})
-		})
+		rep, err := askAt(ctx, svc, "", svc.cfg.Directory, setCallTimeout, Conn.Directory, q)
 		var p sets.Published
 		if err == nil {
 			if p, err = codec.DecodePublished(rep.Published); err == nil && p.Home == svc.cfg.Set {

@@ -1,7 +1,6 @@
 package moves
 
 import (
-	"context"
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/clock"
@@ -72,7 +71,7 @@ func (v *mover) copyRequests(s *chunkCopy) error {
 			ClusterId: v.svc.clusterID(), Set: v.from, Range: s.r.Message(),
 			RequestIds: true, RequestIdsFrom: s.requestsFrom, GeneratedApart: true,
 		}
-		rep, err := askSet(v.ctx, v.svc.client, v.from, exportTimeout, func(ctx context.Context, c Conn) (*seqpb.ExportReply, error) { return c.Export(ctx, q) })
+		rep, err := askSet(v.ctx, v.svc, v.from, exportTimeout, Conn.Export, q)
 		if err == nil && (rep.Count > 0 || len(rep.EvictedMarks) > 0 || !s.imported) {
 			err = v.command(v.to, state.ImportRequests{
 				Move: v.id, Part: s.part, NowMS: clock.Wall(v.svc.cfg.Clock).UnixMilli(), SinceMS: rep.RequestIdsSinceMs,

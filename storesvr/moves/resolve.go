@@ -1,7 +1,6 @@
 package moves
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"time"
@@ -164,7 +163,7 @@ func (d *driver) installMap(p sets.Published) bool {
 func (d *driver) verdict(move sets.MoveID, part sets.Part) (v string, p sets.Published, err error) {
 	svc := d.svc
 	q := &seqpb.VerdictRequest{ClusterId: svc.clusterID(), Move: uint64(move), Part: uint32(part)}
-	rep, err := askSet(d.ctx, svc.client, svc.Home(), setCallTimeout, func(ctx context.Context, c Conn) (*seqpb.VerdictReply, error) { return c.Verdict(ctx, q) })
+	rep, err := askSet(d.ctx, svc, svc.Home(), setCallTimeout, Conn.Verdict, q)
 	if err != nil {
 		return "", p, err
 	}

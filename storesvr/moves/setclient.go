@@ -12,7 +12,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
-	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -25,21 +24,15 @@ const (
 	askTimeout = time.Second
 )
 
-type client struct {
-	cfg    Config
-	group  *raftnode.Group
-	others *leaderconn.Conns[Conn]
-}
-
 // askSet calls the leader of a Set, which may be this Set, following redirects. The call may be
 // retried, so it must be idempotent.
-func askSet[R leaderconn.Reply](ctx context.Context, c *client, set string, timeout time.Duration, call func(context.Context, Conn) (R, error)) (R, error) {
-	return askAt(ctx, c, set, c.Addresses(set), timeout, call)
+func askSet[Q any, R leaderconn.Reply](ctx context.Context, svc *Service, set string, timeout time.Duration, call func(Conn, context.Context, Q) (R, error), q Q) (R, error) {
+	return askAt(ctx, svc, set, svc.Addresses(set), timeout, call, q)
 }
 
-func askAt[R leaderconn.Reply](ctx context.Context, c *client, set string, addrs []string, timeout time.Duration, call func(context.Context, Conn) (R, error)) (r R, err error) {
-	err = c.others.Once(ctx, addrs, true, leaderconn.Within(timeout, func(ctx context.Context, to Conn) (_ *seqpb.Refusal, err error) {
-		r, err = call(ctx, to)
+func askAt[Q any, R leaderconn.Reply](ctx context.Context, svc *Service, set string, addrs []string, timeout time.Duration, call func(Conn, context.Context, Q) (R, error), q Q) (r R, err error) {
+	err = svc.others.Once(ctx, addrs, true, leaderconn.Within(timeout, func(ctx context.Context, to Conn) (_ *seqpb.Refusal, err error) {
+		r, err = call(to, ctx, q)
 		return r.GetRefusal(), err
 	}))
 	var none R
@@ -56,13 +49,13 @@ func askAt[R leaderconn.Reply](ctx context.Context, c *client, set string, addrs
 
 // Addresses returns the known store addresses of a Set. For this node's own Set, this node's
 // address comes first.
-func (c *client) Addresses(set string) (addrs []string) {
-	if set == c.cfg.Set {
-		addrs = append(addrs, c.cfg.Self.RPCAddr)
+func (svc *Service) Addresses(set string) (addrs []string) {
+	if set == svc.cfg.Set {
+		addrs = append(addrs, svc.cfg.Self.RPCAddr)
 	}
-	_ = c.group.Read(func(st *state.State) {
+	_ = svc.group.Read(func(st *state.State) {
 		m := &st.Meta
-		if set == c.cfg.Set {
+		if set == svc.cfg.Set {
 			addrs = append(addrs, m.StoreAddresses()...)
 			return
 		}
@@ -70,7 +63,7 @@ func (c *client) Addresses(set string) (addrs []string) {
 			addrs = slices.Clone(info.Stores)
 		}
 		if set == m.Published.Home || set == "" {
-			addrs = append(addrs, c.cfg.Directory...)
+			addrs = append(addrs, svc.cfg.Directory...)
 		}
 	})
 	return addrs
@@ -82,26 +75,26 @@ func (ownStore) Close() error { return nil }
 
 // Home returns the name of the Set that holds the cluster's directory, or "" if it is not known
 // yet.
-func (c *client) Home() (home string) {
-	_ = c.group.Read(func(st *state.State) { home = st.Meta.Published.Home })
+func (svc *Service) Home() (home string) {
+	_ = svc.group.Read(func(st *state.State) { home = st.Meta.Published.Home })
 	return home
 }
 
 // HasDirectory reports whether this Set is the directory Set.
-func (c *client) HasDirectory() (yes bool) {
-	_ = c.group.Read(func(st *state.State) { yes = st.Meta.Directory != nil })
+func (svc *Service) HasDirectory() (yes bool) {
+	_ = svc.group.Read(func(st *state.State) { yes = st.Meta.Directory != nil })
 	return yes
 }
 
-func (c *client) commandSet(ctx context.Context, set string, cmd state.Command) (state.Reply, error) {
-	outcome, _, err := c.commandBusySet(ctx, set, cmd)
+func (svc *Service) commandSet(ctx context.Context, set string, cmd state.Command) (state.Reply, error) {
+	outcome, _, err := svc.commandBusySet(ctx, set, cmd)
 	return outcome, err
 }
 
 // commandBusySet also reports whether callers are waiting for that Set's stores.
-func (c *client) commandBusySet(ctx context.Context, set string, cmd state.Command) (outcome state.Reply, busy bool, err error) {
-	q := &seqpb.SetCommandRequest{ClusterId: c.clusterID(), Set: set, Command: codec.EncodeCommand(nil, cmd)}
-	rep, err := askSet(ctx, c, set, commandTimeout, func(ctx context.Context, to Conn) (*seqpb.SetCommandReply, error) { return to.Command(ctx, q) })
+func (svc *Service) commandBusySet(ctx context.Context, set string, cmd state.Command) (outcome state.Reply, busy bool, err error) {
+	q := &seqpb.SetCommandRequest{ClusterId: svc.clusterID(), Set: set, Command: codec.EncodeCommand(nil, cmd)}
+	rep, err := askSet(ctx, svc, set, commandTimeout, Conn.Command, q)
 	if err != nil {
 		return state.Reply{}, false, err
 	}
@@ -110,24 +103,24 @@ func (c *client) commandBusySet(ctx context.Context, set string, cmd state.Comma
 }
 
 // Note commits events to the event log in the directory Set.
-func (c *client) Note(ctx context.Context, events state.Note) error {
-	home := c.Home()
+func (svc *Service) Note(ctx context.Context, events state.Note) error {
+	home := svc.Home()
 	if home == "" {
 		return errors.New("it is not known yet which set has the directory")
 	}
-	_, err := c.commandSet(ctx, home, events)
+	_, err := svc.commandSet(ctx, home, events)
 	return err
 }
 
-func (c *client) clusterID() (id string) {
-	_ = c.group.Read(func(st *state.State) { id = st.Meta.Genesis.ClusterID })
+func (svc *Service) clusterID() (id string) {
+	_ = svc.group.Read(func(st *state.State) { id = st.Meta.Genesis.ClusterID })
 	return id
 }
 
 // CheckQuorum verifies that a Set of this cluster has a leader with a quorum, and that the Set is not
 // below state.MinVersion.
-func (c *client) CheckQuorum(ctx context.Context, set string, addrs []string) (*seqpb.PartStateReply, error) {
-	rep, err := c.askLeader(ctx, set, addrs)
+func (svc *Service) CheckQuorum(ctx context.Context, set string, addrs []string) (*seqpb.PartStateReply, error) {
+	rep, err := svc.askLeader(ctx, set, addrs)
 	if err != nil {
 		return nil, err
 	}
@@ -135,9 +128,9 @@ func (c *client) CheckQuorum(ctx context.Context, set string, addrs []string) (*
 }
 
 // askLeader returns what the leader of a Set says about itself, once it has confirmed its quorum.
-func (c *client) askLeader(ctx context.Context, set string, addrs []string) (*seqpb.PartStateReply, error) {
-	q := &seqpb.PartStateRequest{ClusterId: c.clusterID(), Set: set}
-	rep, err := askAt(ctx, c, set, addrs, askTimeout, func(ctx context.Context, to Conn) (*seqpb.PartStateReply, error) { return to.PartState(ctx, q) })
+func (svc *Service) askLeader(ctx context.Context, set string, addrs []string) (*seqpb.PartStateReply, error) {
+	q := &seqpb.PartStateRequest{ClusterId: svc.clusterID(), Set: set}
+	rep, err := askAt(ctx, svc, set, addrs, askTimeout, Conn.PartState, q)
 	if err != nil {
 		return nil, fmt.Errorf("set %q has no leader with a quorum that can serve a migration: %w", set, err)
 	}
@@ -146,16 +139,16 @@ func (c *client) askLeader(ctx context.Context, set string, addrs []string) (*se
 
 // askStores concurrently requests the free disk space of each store of a Set. It returns the replies of the
 // stores that respond, and belong to the Set.
-func (c *client) askStores(ctx context.Context, set string) []*seqpb.PartStateReply {
+func (svc *Service) askStores(ctx context.Context, set string) []*seqpb.PartStateReply {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	addrs := c.Addresses(set)
-	q := &seqpb.PartStateRequest{ClusterId: c.clusterID(), Set: set, Local: true}
+	addrs := svc.Addresses(set)
+	q := &seqpb.PartStateRequest{ClusterId: svc.clusterID(), Set: set, Local: true}
 	replies := make([]*seqpb.PartStateReply, len(addrs))
 	var asked sync.WaitGroup
 	for i, addr := range addrs {
 		asked.Go(func() {
-			if to, err := c.others.To(addr); err == nil {
+			if to, err := svc.others.To(addr); err == nil {
 				replies[i], _ = to.PartState(ctx, q)
 			}
 		})
@@ -165,9 +158,9 @@ func (c *client) askStores(ctx context.Context, set string) []*seqpb.PartStateRe
 }
 
 // countRanges counts a Set's keys in the given ranges. On an error it returns the count so far.
-func (c *client) countRanges(ctx context.Context, set string, ranges []sets.Range) (total uint64, err error) {
+func (svc *Service) countRanges(ctx context.Context, set string, ranges []sets.Range) (total uint64, err error) {
 	for _, r := range ranges {
-		for rep, err := range c.pages(ctx, set, &seqpb.ExportRequest{Range: r.Message(), CountOnly: true}) {
+		for rep, err := range svc.pages(ctx, set, &seqpb.ExportRequest{Range: r.Message(), CountOnly: true}) {
 			if err != nil {
 				return total, err
 			}
@@ -179,12 +172,12 @@ func (c *client) countRanges(ctx context.Context, set string, ranges []sets.Rang
 
 // pages iterates over the pages of an export until the last page or an error. The caller may modify
 // the request between pages.
-func (c *client) pages(ctx context.Context, set string, q *seqpb.ExportRequest) iter.Seq2[*seqpb.ExportReply, error] {
+func (svc *Service) pages(ctx context.Context, set string, q *seqpb.ExportRequest) iter.Seq2[*seqpb.ExportReply, error] {
 	return func(yield func(*seqpb.ExportReply, error) bool) {
-		q.ClusterId, q.Set = c.clusterID(), set
+		q.ClusterId, q.Set = svc.clusterID(), set
 		for {
 			page := *q // copy the request, because an earlier call that timed out may still be reading it
-			rep, err := askSet(ctx, c, set, exportTimeout, func(ctx context.Context, to Conn) (*seqpb.ExportReply, error) { return to.Export(ctx, &page) })
+			rep, err := askSet(ctx, svc, set, exportTimeout, Conn.Export, &page)
 			if !yield(rep, err) || err != nil || rep.Done {
 				return
 			}
