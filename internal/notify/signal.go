@@ -19,6 +19,18 @@ func (s *Signal) Wait() <-chan struct{} {
 	return s.c
 }
 
+// Until calls done at once and after each Give, until it returns true. It returns false if stop is closed first.
+func (s *Signal) Until(stop <-chan struct{}, done func() bool) bool {
+	for given := s.Wait(); !done(); given = s.Wait() {
+		select {
+		case <-given:
+		case <-stop:
+			return false
+		}
+	}
+	return true
+}
+
 // Give wakes all current waiters.
 func (s *Signal) Give() {
 	s.mu.Lock()

@@ -3,12 +3,12 @@ package admin
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -24,25 +24,23 @@ var enforcePoll = backoff.Policy{First: 2 * time.Millisecond, Longest: 200 * tim
 // awaitEnforced waits until the connected nodes of all Sets enforce a version of the user list. It returns
 // the nodes and Sets that have not confirmed that in time. The change is committed already, so the
 // wait ends early enough for the caller to learn of it.
-func (svc *Service) awaitEnforced(ctx context.Context, version uint64) (unconfirmed []string) {
+func (svc *Service) awaitEnforced(ctx context.Context, version uint64) []string {
 	wait := enforceWaitMax
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)*3/4)
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	var mu sync.Mutex
-	svc.forEachSet(func(set *seqpb.SetSummary) {
+	ofSets := notify.Parallel(svc.allSets(), func(set sets.SetInfo) []string {
 		lagging := []string{"set " + set.Name}
 		for polls := 0; len(lagging) > 0 && svc.ctx.Err() == nil && notify.Pause(ctx, enforcePoll.Delay(polls)); polls++ {
 			if said := svc.leaderStatus(ctx, set); said != nil && ctx.Err() == nil {
 				lagging = laggingNodes(said, version)
 			}
 		}
-		mu.Lock()
-		defer mu.Unlock()
-		unconfirmed = append(unconfirmed, lagging...)
+		return lagging
 	})
+	unconfirmed := slices.Concat(ofSets...)
 	slices.Sort(unconfirmed)
 	return slices.Compact(unconfirmed) // Both tiers of a combined node have its name.
 }
@@ -66,24 +64,15 @@ func laggingNodes(set *seqpb.SetStatus, version uint64) (nodes []string) {
 	return nodes
 }
 
-// forEachSet calls visit concurrently with the name and the stores of each Set, and waits for all calls.
-func (svc *Service) forEachSet(visit func(*seqpb.SetSummary)) {
-	var all []*seqpb.SetSummary
+// allSets returns the name and the stores of each Set.
+func (svc *Service) allSets() (all []sets.SetInfo) {
 	// A state machine failure is reported elsewhere.
-	_ = svc.group.Read(func(st *state.State) {
-		for _, info := range st.Published.Sets {
-			all = append(all, &seqpb.SetSummary{Name: info.Name, Stores: info.Stores})
-		}
-	})
-	var visits sync.WaitGroup
-	for _, set := range all {
-		visits.Go(func() { visit(set) })
-	}
-	visits.Wait()
+	_ = svc.group.Read(func(st *state.State) { all = st.Published.Sets })
+	return all
 }
 
 // leaderStatus returns a Set's status, or nil unless it comes from the Set's leader.
-func (svc *Service) leaderStatus(ctx context.Context, set *seqpb.SetSummary) *seqpb.SetStatus {
+func (svc *Service) leaderStatus(ctx context.Context, set sets.SetInfo) *seqpb.SetStatus {
 	// Ask as this node. The caller's change may have ended the caller's own right to the status.
 	own, cancel := context.WithTimeout(svc.ctx, 3*svc.peerTimeout())
 	defer cancel()

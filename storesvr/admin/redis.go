@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"maps"
 	"strings"
-	"sync"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -72,19 +73,13 @@ func checkMayMap(m *state.Meta) error {
 
 // redisSettings returns the redis_databases of the nodes of all Sets, or an error if one is unknown.
 func (svc *Service) redisSettings(ctx context.Context) (map[string]rediskey.Databases, error) {
-	var mu sync.Mutex
 	var nodes []*seqpb.AllocStatus
-	var silent error
-	svc.forEachSet(func(set *seqpb.SetSummary) {
-		said := svc.leaderStatus(ctx, set)
-		mu.Lock()
-		defer mu.Unlock()
-		if nodes = append(nodes, said.GetAllocs()...); said == nil {
-			silent = fmt.Errorf("set %s does not answer, so the redis_databases of its nodes are unknown", set.Name)
+	all := svc.allSets()
+	for i, said := range notify.Parallel(all, func(set sets.SetInfo) *seqpb.SetStatus { return svc.leaderStatus(ctx, set) }) {
+		if said == nil {
+			return nil, fmt.Errorf("set %s does not answer, so the redis_databases of its nodes are unknown", all[i].Name)
 		}
-	})
-	if silent != nil {
-		return nil, silent
+		nodes = append(nodes, said.Allocs...)
 	}
 	return rediskey.SettingsOf(nodes)
 }

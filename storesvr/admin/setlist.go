@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/health"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -28,31 +28,29 @@ func (svc *Service) SetList(ctx context.Context, _ *seqpb.SetListRequest) (rep *
 	var moves []sets.Move
 	var spaces []terms.Space
 	if err := svc.group.Read(func(st *state.State) {
-		p, moves, spaces = st.Meta.Published, st.Meta.Directory.Moves, st.Meta.Spaces()
+		p, moves, spaces = st.Meta.Published, st.Meta.Directory.Running(), st.Meta.Spaces()
 	}); err != nil {
 		return rep, err
 	}
 	rep.MapVersion, rep.Unassigned = p.Map.Version, sets.Texts(p.Map.Owned(sets.Unassigned), spaces)
-	var asked sync.WaitGroup
-	for _, info := range p.Sets {
+	rep.Sets = notify.Parallel(p.Sets, func(info sets.SetInfo) *seqpb.SetSummary {
 		ranges := sets.Texts(sets.Live(p.Map.Owned(info.Name), spaces), spaces)
 		s := &seqpb.SetSummary{Name: info.Name, Directory: info.Name == p.Home, Ranges: ranges, Stores: info.Stores}
-		for i := range moves {
-			if m := &moves[i]; !m.Over() && (m.From == info.Name || m.To == info.Name) {
+		for _, m := range moves {
+			if m.From == info.Name || m.To == info.Name {
 				s.Moves = append(s.Moves, uint64(m.ID))
 			}
 		}
-		rep.Sets = append(rep.Sets, s)
-		asked.Go(func() { svc.fillHealth(ctx, s) })
-	}
-	asked.Wait()
+		svc.fillHealth(ctx, info, s)
+		return s
+	})
 	return rep, nil
 }
 
-func (svc *Service) fillHealth(ctx context.Context, s *seqpb.SetSummary) {
+func (svc *Service) fillHealth(ctx context.Context, info sets.SetInfo, s *seqpb.SetSummary) {
 	ctx, cancel := context.WithTimeout(ctx, setAskTimeout)
 	defer cancel()
-	rep, err := svc.statusOf(ctx, s)
+	rep, err := svc.statusOf(ctx, info)
 	if err != nil {
 		s.Health = "unreachable"
 		return
@@ -67,7 +65,7 @@ func (svc *Service) fillHealth(ctx context.Context, s *seqpb.SetSummary) {
 }
 
 // statusOf queries all stores of a Set concurrently and returns the most complete reply.
-func (svc *Service) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.StatusReply, error) {
+func (svc *Service) statusOf(ctx context.Context, s sets.SetInfo) (*seqpb.StatusReply, error) {
 	if s.Name == svc.cfg.Set {
 		return svc.Status(ctx, &seqpb.StatusRequest{})
 	}

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -194,19 +194,14 @@ func (svc *Service) storeStatuses(m *state.Meta, applied uint64) []*seqpb.StoreS
 func (svc *Service) probe(ctx context.Context, stores []*seqpb.StoreStatus) (failed []error) {
 	ctx, cancel := context.WithTimeout(ctx, svc.peerTimeout())
 	defer cancel()
-	failed = make([]error, len(stores))
-	var probes sync.WaitGroup
-	for i, s := range stores {
+	return notify.Parallel(stores, func(s *seqpb.StoreStatus) error {
 		if s.Id == svc.cfg.Self.ID {
-			continue
+			return nil
 		}
-		probes.Go(func() {
-			own, err := svc.cfg.ownStatus(ctx, s.Addr, s.Id)
-			s.Applied, s.Version, s.Report, failed[i] = own.GetApplied(), own.GetVersion(), own.GetReport(), err
-		})
-	}
-	probes.Wait()
-	return failed
+		own, err := svc.cfg.ownStatus(ctx, s.Addr, s.Id)
+		s.Applied, s.Version, s.Report = own.GetApplied(), own.GetVersion(), own.GetReport()
+		return err
+	})
 }
 
 var errJoining = errors.New("it has not caught up with the leader yet")

@@ -150,9 +150,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		return
 	}
 	k.Load()
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	watcher.Go(func() { k.watchDir(ctx) })
+	defer notify.Background(ctx, k.watchDir)()
 	failures := 0
 	for rest := time.Duration(0); k.awaitDue(ctx, rest); {
 		began := time.Now()

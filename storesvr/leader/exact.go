@@ -29,19 +29,15 @@ const (
 // reserved numbers, and repeats until none remain. One empty scan is enough, because the state
 // machine refuses new reservations in an exact space.
 func (t settler) finishSwitches() {
-	for t.ctx.Err() == nil {
-		changed := t.l.changed.Wait()
-		var todo []terms.Space
+	var todo []terms.Space
+	switching := func() bool {
+		todo = nil
 		_ = t.l.group.Read(func(st *state.State) { // a state machine failure is reported elsewhere
 			todo = slices.DeleteFunc(slices.Clone(st.Spaces()), func(sp terms.Space) bool { return !st.Switching(sp) })
 		})
-		if len(todo) == 0 {
-			select {
-			case <-t.ctx.Done():
-			case <-changed:
-			}
-			continue
-		}
+		return len(todo) > 0
+	}
+	for t.ctx.Err() == nil && t.l.changed.Until(t.ctx.Done(), switching) {
 		for _, sp := range todo {
 			found, err := t.recall(sp)
 			if err == nil && !found {

@@ -52,18 +52,14 @@ func (t settler) run() {
 
 // loadLostKeys waits until there are unclean epochs whose sections all have owners, and lets those load
 // the lost keys. It returns the epochs.
-func (t settler) loadLostKeys() (map[uncleanEpoch]bool, error) {
-	for {
-		changed := t.l.changed.Wait()
-		if todo := t.unclean(); len(todo) > 0 && t.haveOwners(todo) {
-			return todo, t.sendHeldKeys(todo)
-		}
-		select {
-		case <-t.ctx.Done():
-			return nil, t.ctx.Err()
-		case <-changed:
-		}
+func (t settler) loadLostKeys() (todo map[uncleanEpoch]bool, err error) {
+	if !t.l.changed.Until(t.ctx.Done(), func() bool {
+		todo = t.unclean()
+		return len(todo) > 0 && t.haveOwners(todo)
+	}) {
+		return nil, t.ctx.Err()
 	}
+	return todo, t.sendHeldKeys(todo)
 }
 
 // unclean returns the unclean epochs, and notes when this leader first saw each.

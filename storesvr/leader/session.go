@@ -135,10 +135,7 @@ func (l *Leader) Session(s seqpb.Store_SessionServer) error {
 	}
 	defer st.detach()
 	if l.cfg.Probe != nil {
-		var probing sync.WaitGroup
-		probing.Go(func() { st.probe(ctx) })
-		defer probing.Wait()
-		defer cancel()
+		defer notify.Background(ctx, st.probe)()
 	}
 	st.toldVersion = l.group.ClusterVersion()
 	if err := s.Send(&seqpb.SessionDown{Welcome: w, ClusterVersion: st.toldVersion}); err != nil {

@@ -115,10 +115,7 @@ type mover struct {
 
 func (v *mover) run() {
 	v.log.Info("coordinating migration")
-	ctx, cancel := context.WithCancel(v.ctx)
-	counted := make(chan struct{})
-	go func() { defer close(counted); v.count(ctx) }()
-	defer func() { cancel(); <-counted }()
+	defer notify.Background(v.ctx, v.count)()
 	v.maybeSealed = true
 	pauses := 0
 	var failing time.Time
@@ -171,20 +168,13 @@ func (v *mover) count(ctx context.Context) {
 // shutdown.
 func (v *mover) pause(d time.Duration) bool {
 	before, _ := v.move()
-	over := time.After(d)
-	for {
-		changed := v.svc.changed.Wait()
-		if m, _ := v.move(); m.State != before.State {
-			return v.ctx.Err() == nil
-		}
-		select {
-		case <-v.ctx.Done():
-			return false
-		case <-over:
-			return true
-		case <-changed:
-		}
-	}
+	ctx, cancel := context.WithTimeout(v.ctx, d)
+	defer cancel()
+	v.svc.changed.Until(ctx.Done(), func() bool {
+		m, _ := v.move()
+		return m.State != before.State
+	})
+	return v.ctx.Err() == nil
 }
 
 func (v *mover) move() (m sets.Move, ok bool) { return v.svc.moveOf(v.id) }

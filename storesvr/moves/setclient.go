@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -142,18 +142,13 @@ func (svc *Service) askLeader(ctx context.Context, set string, addrs []string) (
 func (svc *Service) askStores(ctx context.Context, set string) []*seqpb.PartStateReply {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	addrs := svc.Addresses(set)
 	q := &seqpb.PartStateRequest{ClusterId: svc.clusterID(), Set: set, Local: true}
-	replies := make([]*seqpb.PartStateReply, len(addrs))
-	var asked sync.WaitGroup
-	for i, addr := range addrs {
-		asked.Go(func() {
-			if to, err := svc.others.To(addr); err == nil {
-				replies[i], _ = to.PartState(ctx, q)
-			}
-		})
-	}
-	asked.Wait()
+	replies := notify.Parallel(svc.Addresses(set), func(addr string) (rep *seqpb.PartStateReply) {
+		if to, err := svc.others.To(addr); err == nil {
+			rep, _ = to.PartState(ctx, q)
+		}
+		return rep
+	})
 	return slices.DeleteFunc(replies, func(rep *seqpb.PartStateReply) bool { return rep == nil || rep.Refusal != nil })
 }
 

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
@@ -136,16 +136,7 @@ func (h *host) awaitBootstrap() {
 // pollInitialMembers returns the reason why the Set cannot be bootstrapped yet, or "" if all
 // initial members report that they have no data.
 func (h *host) pollInitialMembers() string {
-	all := h.firstMembers().Servers
-	own := h.initialMembers()
-	reasons := make([]string, len(all))
-	var wg sync.WaitGroup
-	for i, s := range all {
-		if s.ID != raft.ServerID(h.cfg.ID) {
-			wg.Go(func() { reasons[i] = h.pollInitialMember(s, own) })
-		}
-	}
-	wg.Wait()
+	reasons := notify.Parallel(h.others(h.firstMembers().Servers), h.pollInitialMember)
 	blockers := h.bootstrapBlockers()
 	if _, whyUnknown := h.BootstrapMode(); len(blockers) == 0 { // The mode does not matter if a peer has the data.
 		reasons = append(reasons, whyUnknown)
@@ -157,7 +148,8 @@ func (h *host) pollInitialMembers() string {
 	return strings.Join(reasons, "; ")
 }
 
-func (h *host) pollInitialMember(s raft.Server, own []string) string {
+func (h *host) pollInitialMember(s raft.Server) string {
+	own := h.initialMembers()
 	p, err := h.handshake(s)
 	switch {
 	case err != nil:

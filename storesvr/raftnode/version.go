@@ -39,16 +39,8 @@ func (g *Group) enableWAL() {
 	if g.st.EnableWAL == nil {
 		return
 	}
-	for {
-		changed := g.cfg.Changed.Wait()
-		if g.ClusterVersion() >= walVersion {
-			break
-		}
-		select {
-		case <-changed:
-		case <-g.leaving:
-			return
-		}
+	if !g.cfg.Changed.Until(g.leaving, func() bool { return g.ClusterVersion() >= walVersion }) {
+		return
 	}
 	// All stores get here at the same moment, so failing for lack of room would stop the whole Set.
 	for pause := walRetryMin; ; pause = min(2*pause, walRetryMax) {

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -84,15 +84,11 @@ func askAll[R any](
 ) []*R {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	replies := make([]*R, len(addrs))
-	var wg sync.WaitGroup
-	for i, addr := range addrs {
-		wg.Go(func() {
-			if reply, err := ask(ctx, addr); err == nil {
-				replies[i] = reply
-			}
-		})
-	}
-	wg.Wait()
+	replies := notify.Parallel(addrs, func(addr string) *R {
+		if reply, err := ask(ctx, addr); err == nil {
+			return reply
+		}
+		return nil
+	})
 	return slices.DeleteFunc(replies, func(r *R) bool { return r == nil })
 }
