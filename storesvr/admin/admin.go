@@ -75,12 +75,8 @@ type AllocConn interface {
 	Close() error
 }
 
-// status fetches the status from the store at addr. With the local flag, that store answers
+// ask fetches the status from the store at addr. With the flag Local, that store answers
 // itself instead of forwarding the request to its leader.
-func (c *Config) status(ctx context.Context, addr string, local bool) (*seqpb.StatusReply, error) {
-	return c.ask(ctx, addr, &seqpb.StatusRequest{Local: local})
-}
-
 func (c *Config) ask(ctx context.Context, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 	if addr == "" {
 		return nil, errNobodyToAsk
@@ -150,6 +146,23 @@ func (svc *Service) requireDirectoryLeader() error {
 		r.Leader = addrs[int(svc.redirects.Add(1))%len(addrs)]
 	}
 	return &status.Refused{Refusal: r}
+}
+
+// readDirectory reads the state on the leader of the directory Set, and redirects the caller of any other store.
+func (svc *Service) readDirectory(read func(*state.State)) error {
+	if err := svc.requireDirectoryLeader(); err != nil {
+		return err
+	}
+	return svc.group.Read(read)
+}
+
+// examine reads the state, and refuses the request as invalid if check finds an obstacle there.
+func (svc *Service) examine(check func(*state.Meta) error) error {
+	var obstacle error
+	if err := svc.group.Read(func(st *state.State) { obstacle = check(&st.Meta) }); err != nil || obstacle == nil {
+		return err
+	}
+	return status.Invalidf("%v", obstacle)
 }
 
 // refused turns a handler's error into a Refusal in the reply, if the error guarantees that the

@@ -81,7 +81,8 @@ func (svc *Service) BackupCoverage() (covers bool, outdated string) {
 
 // LeaderApplied asks the leader for the index of the last command that it has applied.
 func (svc *Service) LeaderApplied(ctx context.Context) (uint64, error) {
-	return svc.cfg.appliedBy(ctx, svc.leader.Address(), svc.group.Status().Leader)
+	leader, err := svc.cfg.ownStatus(ctx, svc.leader.Address(), svc.group.Status().Leader)
+	return leader.GetApplied(), err
 }
 
 type chunkWriter struct{ s seqpb.Admin_BackupServer }

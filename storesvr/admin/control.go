@@ -52,9 +52,6 @@ func (svc *Service) SpaceSet(ctx context.Context, q *seqpb.SpaceSetRequest) (rep
 		return rep, nil
 	}
 	defer svc.audit(ctx, "set space", about, &rep.Refusal, &err)
-	if err := svc.requireDirectoryLeader(); err != nil {
-		return rep, err
-	}
 	rep.Space, err = svc.commitSpace(ctx, name, command)
 	return rep, err
 }

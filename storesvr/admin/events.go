@@ -15,11 +15,8 @@ import (
 func (svc *Service) Events(ctx context.Context, q *seqpb.EventsRequest) (rep *seqpb.EventsReply, err error) {
 	rep = &seqpb.EventsReply{}
 	defer svc.refused(&rep.Refusal, &err)
-	if err := svc.requireDirectoryLeader(); err != nil {
-		return rep, err
-	}
 	var log state.Events
-	if err := svc.group.Read(func(st *state.State) { log = st.Meta.Events }); err != nil {
+	if err := svc.readDirectory(func(st *state.State) { log = st.Meta.Events }); err != nil {
 		return rep, err
 	}
 	for number, e := range log.After(q.After) {

@@ -92,9 +92,9 @@ func (svc *Service) waitCaughtUp(ctx, leading context.Context, id, addr string) 
 	target := svc.group.Status().Applied
 	for {
 		pctx, cancel := context.WithTimeout(ctx, svc.peerTimeout())
-		applied, err := svc.cfg.appliedBy(pctx, addr, id)
+		own, err := svc.cfg.ownStatus(pctx, addr, id)
 		cancel()
-		if err == nil && applied >= target {
+		if err == nil && own.Applied >= target {
 			return nil
 		}
 		if leading.Err() != nil {
@@ -102,7 +102,7 @@ func (svc *Service) waitCaughtUp(ctx, leading context.Context, id, addr string) 
 		}
 		if !notify.Pause(ctx, catchUpPoll) {
 			return fmt.Errorf("store %q at %s has not caught up (applied %d of %d): is it running, with this cluster's name and an empty directory? %w",
-				id, addr, applied, target, errors.Join(ctx.Err(), err))
+				id, addr, own.GetApplied(), target, errors.Join(ctx.Err(), err))
 		}
 	}
 }

@@ -35,12 +35,11 @@ func (svc *Service) RedisMap(ctx context.Context, q *seqpb.RedisMapRequest) (rep
 		return rep, status.Invalidf("%v", err)
 	}
 	var isFirst bool
-	var obstacle error
-	if err := svc.group.Read(func(st *state.State) { isFirst, obstacle = st.Users.RedisDatabases == nil, checkMayMap(&st.Meta) }); err != nil {
+	if err := svc.examine(func(m *state.Meta) error {
+		isFirst = m.Users.RedisDatabases == nil
+		return checkMayMap(m)
+	}); err != nil {
 		return rep, err
-	}
-	if obstacle != nil {
-		return rep, status.Invalidf("%v", obstacle)
 	}
 	// The nodes follow their own settings until the first mapping is stored, so that mapping must include them.
 	var settings map[string]rediskey.Databases

@@ -21,13 +21,10 @@ const setAskTimeout = time.Second
 func (svc *Service) SetList(ctx context.Context, _ *seqpb.SetListRequest) (rep *seqpb.SetListReply, err error) {
 	rep = &seqpb.SetListReply{}
 	defer svc.refused(&rep.Refusal, &err)
-	if err := svc.requireDirectoryLeader(); err != nil {
-		return rep, err
-	}
 	var p sets.Published
 	var moves []sets.Move
 	var spaces []terms.Space
-	if err := svc.group.Read(func(st *state.State) {
+	if err := svc.readDirectory(func(st *state.State) {
 		p, moves, spaces = st.Meta.Published, st.Meta.Directory.Running(), st.Meta.Spaces()
 	}); err != nil {
 		return rep, err
@@ -81,7 +78,7 @@ func (svc *Service) statusOf(ctx context.Context, s sets.SetInfo) (*seqpb.Status
 	answers := make(chan answer, len(s.Stores))
 	for _, addr := range s.Stores {
 		go func() {
-			rep, err := svc.cfg.status(ctx, addr, false)
+			rep, err := svc.cfg.ask(ctx, addr, &seqpb.StatusRequest{})
 			answers <- answer{rep, err}
 		}()
 	}

@@ -26,12 +26,9 @@ func (svc *Service) commit(ctx context.Context, c state.Command) error {
 func (svc *Service) SetCreate(ctx context.Context, q *seqpb.SetCreateRequest) (rep *seqpb.SetChangeReply, err error) {
 	rep = &seqpb.SetChangeReply{}
 	defer svc.audit(ctx, "create set", q.Name, &rep.Refusal, &err)
-	if err := svc.requireDirectoryLeader(); err != nil {
-		return rep, err
-	}
 	// Do the local checks first, because they need no network calls.
 	var wrong error
-	if err := svc.group.Read(func(st *state.State) { wrong = st.Meta.Directory.Clone().CreateSet(q.Name, q.Stores) }); err != nil {
+	if err := svc.readDirectory(func(st *state.State) { wrong = st.Meta.Directory.Clone().CreateSet(q.Name, q.Stores) }); err != nil {
 		return rep, err
 	}
 	for _, addr := range q.Stores {
@@ -103,16 +100,13 @@ func (svc *Service) dropSpace(ctx context.Context, name string, checkOnly bool) 
 		rep.Space, err = svc.commitSpace(ctx, name, drop)
 		return rep, err
 	}
-	var space terms.Space
-	var obstacle error
-	if err := svc.group.Read(func(st *state.State) { space, obstacle = drop.Check(&st.Meta) }); err != nil {
-		return rep, err
-	}
-	if obstacle != nil {
-		return rep, status.Invalidf("%v", obstacle)
-	}
-	rep.Space = status.Spaces([]terms.Space{space})[0]
-	return rep, nil
+	return rep, svc.examine(func(m *state.Meta) error {
+		space, obstacle := drop.Check(m)
+		if obstacle == nil {
+			rep.Space = status.Spaces([]terms.Space{space})[0]
+		}
+		return obstacle
+	})
 }
 
 // commitSpace commits a command that adds or changes a space, and returns the space. The change
@@ -136,7 +130,7 @@ func (svc *Service) commitSpace(ctx context.Context, name string, c state.Comman
 func (svc *Service) checkStore(ctx context.Context, set, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, setAskTimeout)
 	defer cancel()
-	rep, err := svc.cfg.status(ctx, addr, true)
+	rep, err := svc.cfg.ask(ctx, addr, &seqpb.StatusRequest{Local: true})
 	var own string
 	_ = svc.group.Read(func(st *state.State) { own = st.Meta.Genesis.ClusterID })
 	switch {

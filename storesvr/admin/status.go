@@ -28,7 +28,7 @@ func (svc *Service) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.
 		if leader == svc.cfg.Self.RPCAddr {
 			leader = ""
 		}
-		rep, err := svc.cfg.status(pctx, leader, true)
+		rep, err := svc.cfg.ask(pctx, leader, &seqpb.StatusRequest{Local: true})
 		if err == nil && rep.GetRefusal().GetCode() == seqpb.RefusalCode_REFUSAL_NONE {
 			return rep, nil
 		}
@@ -205,13 +205,6 @@ func (svc *Service) probe(ctx context.Context, stores []*seqpb.StoreStatus) (fai
 }
 
 var errJoining = errors.New("it has not caught up with the leader yet")
-
-// appliedBy returns the last Raft index that another store has applied. It fails if that store is
-// still catching up.
-func (c *Config) appliedBy(ctx context.Context, addr, id string) (uint64, error) {
-	s, err := c.ownStatus(ctx, addr, id)
-	return s.GetApplied(), err
-}
 
 // ownStatus asks another store about itself. It returns errJoining if that store has not caught up.
 func (c *Config) ownStatus(ctx context.Context, addr, id string) (*seqpb.StoreStatus, error) {

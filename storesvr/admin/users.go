@@ -158,12 +158,11 @@ func (svc *Service) commitUsers(ctx context.Context, decide func(*state.Meta) (s
 		return err
 	}
 	var c state.Command
-	var invalid error
-	if err := svc.group.Read(func(st *state.State) { c, invalid = decide(&st.Meta) }); err != nil {
+	if err := svc.examine(func(m *state.Meta) (invalid error) {
+		c, invalid = decide(m)
+		return invalid
+	}); err != nil {
 		return err
-	}
-	if invalid != nil {
-		return status.Invalidf("%v", invalid)
 	}
 	if c == nil || ctx.Err() != nil {
 		return ctx.Err()
@@ -186,10 +185,7 @@ func userOf(pb *seqpb.User) (access.User, error) {
 func (svc *Service) UserList(context.Context, *seqpb.UserListRequest) (rep *seqpb.UserListReply, err error) {
 	rep = &seqpb.UserListReply{}
 	defer svc.refused(&rep.Refusal, &err)
-	if err := svc.requireDirectoryLeader(); err != nil {
-		return rep, err
-	}
-	return rep, svc.group.Read(func(st *state.State) {
+	return rep, svc.readDirectory(func(st *state.State) {
 		for _, u := range st.Meta.Users.List {
 			rep.Users = append(rep.Users, &seqpb.User{
 				Name: u.Name, Role: u.Role.String(), Space: u.Space, Prefix: u.Prefix, Rate: u.Rate, HasToken: u.Token != access.TokenHash{},
@@ -235,10 +231,7 @@ func (svc *Service) CutoverEnd(ctx context.Context, q *seqpb.CutoverEndRequest) 
 func (svc *Service) CutoverGet(context.Context, *seqpb.CutoverGetRequest) (rep *seqpb.CutoverGetReply, err error) {
 	rep = &seqpb.CutoverGetReply{}
 	defer svc.refused(&rep.Refusal, &err)
-	if err := svc.requireDirectoryLeader(); err != nil {
-		return rep, err
-	}
-	return rep, svc.group.Read(func(st *state.State) {
+	return rep, svc.readDirectory(func(st *state.State) {
 		if c := st.Meta.Users.Cutover; c != nil {
 			rep.Cutover = &seqpb.Cutover{Id: c.ID, Addr: c.Addr, User: c.User, Db: c.DB, Tls: c.TLS, Pattern: c.Pattern, Names: c.Names, Ca: c.CA}
 		}
