@@ -52,25 +52,12 @@ func (c *Config) findLocalBackup() (string, error) {
 		if !e.Type().IsRegular() && e.Type() != fs.ModeSymlink || !strings.Contains(name, backup.Suffix) {
 			continue
 		}
-		cluster, err := clusterOfBackup(path)
-		if cluster == c.Cluster || err != nil && strings.HasPrefix(name, c.Set+"-") {
+		head, _, err := backup.HeadOf(path)
+		if err == nil && head.Meta.Genesis.Cluster == c.Cluster || err != nil && strings.HasPrefix(name, c.Set+"-") {
 			return path, nil
 		}
 	}
 	return "", nil
-}
-
-func clusterOfBackup(path string) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	s, _, err := backup.ReadHead(f)
-	if err != nil {
-		return "", err
-	}
-	return s.Meta.Genesis.Cluster, nil
 }
 
 // findUploadedBackup returns the URL of a backup, or "". Those of any node count, because replacements may have

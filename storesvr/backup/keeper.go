@@ -235,15 +235,7 @@ func (k *Keeper) policy() Retention {
 }
 
 // files returns the names of this store's backups, oldest first.
-func (k *Keeper) files() (names []string) {
-	entries, _ := os.ReadDir(k.cfg.Dir)
-	for _, e := range entries {
-		if _, own := k.policy().Time(e.Name()); own {
-			names = append(names, e.Name())
-		}
-	}
-	return names
-}
+func (k *Keeper) files() []string { return k.policy().Files(k.cfg.Dir) }
 
 func (k *Keeper) write(ctx context.Context) (err error) {
 	var h Heading
@@ -293,12 +285,12 @@ func (k *Keeper) removeUnfinished() {
 // Another cluster can use the same names. Its files stay, as do those that are ahead of the newest. The
 // files of an ancestor and damaged ones expire, so that they do not fill the disk.
 func (k *Keeper) replacedBy(newest string) ([]string, error) {
-	own, reached, err := headOf(newest)
+	own, reached, err := HeadOf(newest)
 	if err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(k.files(), func(name string) bool {
-		s, progress, err := headOf(filepath.Join(k.cfg.Dir, name))
+		s, progress, err := HeadOf(filepath.Join(k.cfg.Dir, name))
 		if err != nil {
 			return !errors.Is(err, ErrNotOne)
 		}
@@ -309,7 +301,8 @@ func (k *Keeper) replacedBy(newest string) ([]string, error) {
 	}), nil
 }
 
-func headOf(path string) (s Summary, p status.Progress, err error) {
+// HeadOf is ReadHead for a file. It also places the backup in the history of its Set.
+func HeadOf(path string) (s Summary, p status.Progress, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return s, p, err

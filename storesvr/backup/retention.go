@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -35,6 +36,17 @@ func (p Retention) Time(name string) (made time.Time, own bool) {
 	rest, own := strings.CutPrefix(name, p.Prefix)
 	made, err := time.Parse(TimeLayout+Suffix, rest)
 	return made, own && err == nil
+}
+
+// Files returns the names of the store's backups in a directory, oldest first.
+func (p Retention) Files(dir string) (names []string) {
+	entries, _ := os.ReadDir(dir) // If the directory is unusable, the store's own backups fail and report it.
+	for _, e := range entries {
+		if _, own := p.Time(e.Name()); own {
+			names = append(names, e.Name())
+		}
+	}
+	return names
 }
 
 // TimeIn returns the time in the name of any store's backup, or the zero time.

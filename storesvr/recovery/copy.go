@@ -77,8 +77,8 @@ func filter(all []*Copy, wanted func(*Copy) bool) []*Copy {
 	return slices.DeleteFunc(slices.Clone(all), func(c *Copy) bool { return !wanted(c) })
 }
 
-// first returns the first copy that is wanted, or nil.
-func first(all []*Copy, wanted func(*Copy) bool) *Copy {
+// first returns the first element that is wanted, or nil.
+func first[T any](all []*T, wanted func(*T) bool) *T {
 	if i := slices.IndexFunc(all, wanted); i >= 0 {
 		return all[i]
 	}

@@ -46,10 +46,21 @@ func Merge(ctx context.Context, w io.Writer, all []*Copy) (*Merged, error) {
 // MergeWith is Merge with other settings, and thus other ranges, than those of the first copy. It takes
 // the spaces of the tables from those too.
 func MergeWith(ctx context.Context, w io.Writer, settings *state.Meta, all []*Copy, tables ...*Table) (*Merged, error) {
-	m := newMerger(settings, all)
-	defer m.stop()
-	if err := m.start(ctx, all, tables); err != nil {
-		return nil, err
+	m := &merger{Shares: make([]Share, len(all)), fence: settings.CutoverFence()}
+	m.mergeMeta(settings, all)
+	for i, c := range all {
+		m.cursors = append(m.cursors, newCursor(ctx, c, &m.Shares[i], m.Meta.Spaces()))
+		defer m.cursors[i].stop()
+		if err := m.cursors[i].advance(); err != nil {
+			return nil, err
+		}
+	}
+	for i, t := range tables {
+		m.tables = append(m.tables, newTableCursor(t, all, m.Meta.Owns))
+		defer m.tables[i].stop()
+		if err := m.tables[i].advance(); err != nil {
+			return nil, err
+		}
 	}
 	sum, err := snapshots.Write(w, m)
 	m.Keys = sum.Records
@@ -63,38 +74,6 @@ type merger struct {
 	fence   terms.Key
 	cursors []*cursor
 	tables  []*tableCursor
-}
-
-func newMerger(settings *state.Meta, all []*Copy) *merger {
-	m := &merger{Shares: make([]Share, len(all)), fence: settings.CutoverFence()}
-	m.mergeMeta(settings, all)
-	return m
-}
-
-// start reads the first key of each input. The caller must call stop, even after an error.
-func (m *merger) start(ctx context.Context, all []*Copy, tables []*Table) error {
-	for i, c := range all {
-		m.cursors = append(m.cursors, newCursor(ctx, c, &m.Shares[i], m.Meta.Spaces()))
-		if err := m.cursors[i].advance(); err != nil {
-			return err
-		}
-	}
-	for i, t := range tables {
-		m.tables = append(m.tables, newTableCursor(t, all, m.Meta.Owns))
-		if err := m.tables[i].advance(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (m *merger) stop() {
-	for _, c := range m.cursors {
-		c.stop()
-	}
-	for _, t := range m.tables {
-		t.stop()
-	}
 }
 
 func (m *merger) Head() (uint64, *state.Meta) { return m.applied, m.Meta }

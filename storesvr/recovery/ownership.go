@@ -91,7 +91,7 @@ func Reconcile(own *state.Meta, survivors []*state.Meta, lost []string) (*Owners
 	}
 	current := newestMap(own, survivors)
 	silent := slices.DeleteFunc(slices.Concat(current.Map.Sets, sealedTargets(survivors)), func(set string) bool {
-		return set == own.Genesis.Set || answers(survivors, set) || slices.Contains(lost, set)
+		return set == own.Genesis.Set || survivorOf(survivors, set) != nil || slices.Contains(lost, set)
 	})
 	if slices.Sort(silent); len(silent) > 0 {
 		return nil, &SilentError{slices.Compact(silent)}
@@ -127,40 +127,34 @@ func Reconcile(own *state.Meta, survivors []*state.Meta, lost []string) (*Owners
 	return o, nil
 }
 
-func answers(survivors []*state.Meta, set string) bool {
-	return slices.ContainsFunc(survivors, func(s *state.Meta) bool { return s.Genesis.Set == set })
-}
-
-// openDirectory returns the first Set, or nil. One that is closed may have a stale map, so it does not count.
-func openDirectory(survivors []*state.Meta) *state.Meta {
-	if i := slices.IndexFunc(survivors, func(s *state.Meta) bool { return s.Directory != nil && s.Closed == "" }); i >= 0 {
-		return survivors[i]
-	}
-	return nil
+// survivorOf returns the metadata of a Set, or nil if that Set has not answered.
+func survivorOf(survivors []*state.Meta, set string) *state.Meta {
+	return first(survivors, func(s *state.Meta) bool { return s.Genesis.Set == set })
 }
 
 // followDirectory is Reconcile for a further Set. The Set forgets its chunks, and a running migration continues: the
 // directory repeats an undecided chunk, and the Set confirms a committed one (see confirmForgotten in package moves).
 func followDirectory(own *state.Meta, survivors []*state.Meta) (*Ownership, error) {
-	set, first := own.Genesis.Set, openDirectory(survivors)
-	if first == nil {
+	// A first Set that is closed may have a stale map, so it does not count.
+	set, home := own.Genesis.Set, first(survivors, func(s *state.Meta) bool { return s.Directory != nil && s.Closed == "" })
+	if home == nil {
 		return nil, &SilentError{[]string{own.Published.Home}}
 	}
-	if own.Published.Map.Version > first.Published.Map.Version {
+	if own.Published.Map.Version > home.Published.Map.Version {
 		return nil, errStaleDirectory
 	}
 	// Further chunks may have followed the one in a record.
-	if len(own.In)+len(own.Out) == 0 && LastMigration(first) <= LastMigration(own) && assigns(first.Published, set, own.Ranges) {
+	if len(own.In)+len(own.Out) == 0 && LastMigration(home) <= LastMigration(own) && assigns(home.Published, set, own.Ranges) {
 		return nil, nil
 	}
 	for space := range ownedBy(own) {
-		if _, known := terms.SpaceNamed(first.Spaces(), space); !known {
+		if _, known := terms.SpaceNamed(home.Spaces(), space); !known {
 			return nil, fmt.Errorf("the first Set has lost space %s: add it with seqctl space add", space)
 		}
 	}
 	m := own.Clone()
-	m.Published, m.Genesis.Spaces, m.Version = first.Published, first.Genesis.Spaces, max(m.Version, first.Version)
-	m.Ranges, m.MovesEnded = sets.Normal(first.Published.Map.Owned(set)), first.Directory.EndedThrough()
+	m.Published, m.Genesis.Spaces, m.Version = home.Published, home.Genesis.Spaces, max(m.Version, home.Version)
+	m.Ranges, m.MovesEnded = sets.Normal(home.Published.Map.Owned(set)), home.Directory.EndedThrough()
 	clear(m.In)
 	clear(m.Out)
 	return &Ownership{Meta: &m}, nil

@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -42,8 +41,7 @@ func undecidedChunks(survivors []*state.Meta, p sets.Published) (unserved, maybe
 				continue
 			}
 			chunk := Chunk{Move: out.Move, Part: out.Part, Source: source.Genesis.Set, Target: out.To}
-			target := slices.IndexFunc(survivors, func(s *state.Meta) bool { return s.Genesis.Set == out.To })
-			if target >= 0 && neverActivated(survivors[target], out) {
+			if target := survivorOf(survivors, out.To); target != nil && neverActivated(target, out) {
 				unserved = append(unserved, chunk)
 			} else {
 				maybeServed = append(maybeServed, chunk)

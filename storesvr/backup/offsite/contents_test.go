@@ -65,7 +65,7 @@ func TestWhatAnUploaderDoesAboutAnEarlierFileOfItsName(t *testing.T) {
 			defer u.folder.Close()
 			// In the last round, the store deletes a backup after the Uploader has listed it.
 			vanished := []string{policy.Name(now.Add(-time.Second))}
-			for round, local := range [][]string{u.localBackups(), u.localBackups(), vanished} {
+			for round, local := range [][]string{u.policy.Files(u.dir), u.policy.Files(u.dir), vanished} {
 				if err := u.sync(t.Context(), local, dataOf(own)); (err == nil) != (c.report == "") || !strings.Contains(fmt.Sprint(err), c.report) {
 					t.Errorf("round %d: the report is %v", round, err)
 				}

@@ -117,7 +117,7 @@ func (u *Uploader) Run(ctx context.Context, own func() Data) {
 	var synced []string
 	var due time.Time
 	for pause := time.Duration(0); notify.Pause(ctx, pause); pause = dirPoll {
-		local := u.localBackups()
+		local := u.policy.Files(u.dir)
 		if slices.Equal(local, synced) && time.Now().Before(due) {
 			continue
 		}
@@ -148,17 +148,6 @@ func (u *Uploader) Run(ctx context.Context, own func() Data) {
 			u.log.Error("the bucket may not restore this Set; retrying", zap.Stringer("url", u.folder.URL), zap.Error(err))
 		}
 	}
-}
-
-// localBackups returns the names of this store's backups in the backup directory.
-func (u *Uploader) localBackups() (names []string) {
-	entries, _ := os.ReadDir(u.dir) // If the directory is unusable, the store's own backups fail and report it.
-	for _, e := range entries {
-		if _, own := u.policy.Time(e.Name()); own {
-			names = append(names, e.Name())
-		}
-	}
-	return names
 }
 
 // sync runs one round. It uploads the local backups that the bucket lacks, newest first. It deletes expired backups

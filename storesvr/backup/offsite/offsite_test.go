@@ -69,12 +69,12 @@ func TestInterruptedUploadsAreReportedInvisibleAndRepeated(t *testing.T) {
 	}
 	oldest, _ := write(9*time.Hour, 800)
 	older, _ := write(8*time.Hour, 800)
-	testenv.Must(t, direct.sync(t.Context(), direct.localBackups(), own))
+	testenv.Must(t, direct.sync(t.Context(), direct.policy.Files(direct.dir), own))
 	expect(oldest, older)
 
 	limit.Store(300 << 10)
 	small, _ := write(7*time.Hour, 1<<20)
-	if err := relayed.sync(t.Context(), relayed.localBackups(), own); err == nil {
+	if err := relayed.sync(t.Context(), relayed.policy.Files(relayed.dir), own); err == nil {
 		t.Fatal("the upload was not interrupted")
 	}
 	expect(oldest, older)
