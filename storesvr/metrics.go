@@ -81,13 +81,13 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	n := c.n
-	gauge := func(d *prometheus.Desc, v float64) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v)
+	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
-	counter := func(d *prometheus.Desc, v uint64) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v))
+	counter := func(d *prometheus.Desc, v uint64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), labels...)
 	}
-	ch <- prometheus.MustNewConstMetric(descSet, prometheus.GaugeValue, 1, n.cfg.Set)
+	gauge(descSet, 1, n.cfg.Set)
 	gauge(descLeader, oneIf(n.leader.Leading() != nil))
 	gauge(descMoving, float64(n.leader.Moving()))
 	group := n.group.Status()
@@ -97,14 +97,21 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	} else if at := group.LastContact; !at.IsZero() { // zero until the first contact with a leader
 		gauge(descContact, time.Since(at).Seconds())
 	}
-	n.collectSpeeds(ch)
+	speeds := n.group.Speeds()
+	speeds.Writes.Collect(ch)
+	gauge(descLogPending, speeds.Disk.Pending.Seconds())
+	counter(descElections, speeds.Elections)
+	gauge(descOverlap, oneIf(speeds.Overlapping))
+	for peer, roundTrip := range speeds.RoundTrips {
+		gauge(descRoundTrip, roundTrip.Seconds(), peer)
+	}
 	if keys, counted := n.census.Keys(); counted {
-		ch <- prometheus.MustNewConstMetric(descKeys, prometheus.GaugeValue, float64(keys), n.cfg.Set)
+		gauge(descKeys, float64(keys), n.cfg.Set)
 	}
 	var requests int
 	var retention time.Duration
 	gauge(descDiffer, oneIf(n.group.Differ() != ""))
-	n.collectState(ch, gauge)
+	n.collectState(gauge)
 	_ = n.group.Read(func(st *state.State) {
 		requests, retention = st.Requests.Len()+st.Generated.Len(), st.Requests.Retention(time.Now())
 	})
@@ -138,16 +145,13 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	moved := n.moves.Counts()
 	counter(descExported, moved.Exported.Load())
 	counter(descImported, moved.Imported.Load())
-	part := func(outcome string, v uint64) {
-		ch <- prometheus.MustNewConstMetric(descParts, prometheus.CounterValue, float64(v), outcome)
-	}
-	part("moved", moved.Parts.Load())
-	part("aborted", moved.PartsAborted.Load())
+	counter(descParts, moved.Parts.Load(), "moved")
+	counter(descParts, moved.PartsAborted.Load(), "aborted")
 	moved.Frozen.Collect(ch)
 	refused := func(what string, r *leader.Refusals, kind func(int) string) {
 		for i := range r {
 			if v := r[i].Load(); v > 0 {
-				ch <- prometheus.MustNewConstMetric(descRefused, prometheus.CounterValue, float64(v), what, kind(i))
+				counter(descRefused, v, what, kind(i))
 			}
 		}
 	}
@@ -157,18 +161,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	refused("operation", &did.RefusedOps, fenced)
 }
 
-func (n *Node) collectSpeeds(ch chan<- prometheus.Metric) {
-	speeds := n.group.Speeds()
-	speeds.Writes.Collect(ch)
-	ch <- prometheus.MustNewConstMetric(descLogPending, prometheus.GaugeValue, speeds.Disk.Pending.Seconds())
-	ch <- prometheus.MustNewConstMetric(descElections, prometheus.CounterValue, float64(speeds.Elections))
-	ch <- prometheus.MustNewConstMetric(descOverlap, prometheus.GaugeValue, oneIf(speeds.Overlapping))
-	for peer, roundTrip := range speeds.RoundTrips {
-		ch <- prometheus.MustNewConstMetric(descRoundTrip, prometheus.GaugeValue, roundTrip.Seconds(), peer)
-	}
-}
-
-func (n *Node) collectState(ch chan<- prometheus.Metric, gauge func(*prometheus.Desc, float64)) {
+func (n *Node) collectState(gauge func(*prometheus.Desc, float64, ...string)) {
 	var applied, mapVersion uint64
 	var sessions, sections, unowned, unclean int
 	var mapSets []string
@@ -188,7 +181,7 @@ func (n *Node) collectState(ch chan<- prometheus.Metric, gauge func(*prometheus.
 	gauge(descApplied, float64(applied))
 	gauge(descMapOf, float64(mapVersion))
 	for _, set := range mapSets {
-		ch <- prometheus.MustNewConstMetric(descMapSets, prometheus.GaugeValue, 1, set)
+		gauge(descMapSets, 1, set)
 	}
 	gauge(descSessions, float64(sessions))
 	gauge(descSections, float64(sections))

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"maps"
+
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 )
@@ -214,16 +216,8 @@ func (c EndMove) apply(s *State, _ uint64, _ *Reply) Refusal {
 			return RefusedHeld
 		}
 	}
-	for id := range m.Out {
-		if id <= c.Move {
-			delete(m.Out, id)
-		}
-	}
-	for id := range m.In {
-		if id <= c.Move {
-			delete(m.In, id)
-		}
-	}
+	maps.DeleteFunc(m.Out, func(id sets.MoveID, _ *Outgoing) bool { return id <= c.Move })
+	maps.DeleteFunc(m.In, func(id sets.MoveID, _ *Incoming) bool { return id <= c.Move })
 	m.MovesEnded = max(m.MovesEnded, c.Move)
 	return OK
 }

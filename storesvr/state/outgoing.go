@@ -203,18 +203,10 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 // vacateUnless records that an AllocSvr has stopped serving a chunk of migrating keys. It refuses
 // if the AllocSvr has just reported an invalid counter for any of them.
 func (out Outgoings) vacateUnless(contradicted []terms.Key, session terms.SessionID, op *Op) Refusal {
-	if o := out[op.Move]; o != nil {
-		for _, k := range contradicted {
-			if o.Range.Contains(k.Space, k.Position()) {
-				return RefusedCur
-			}
-		}
-	}
-	return out.vacate(session, op)
-}
-
-func (out Outgoings) vacate(session terms.SessionID, op *Op) Refusal {
 	o := out[op.Move]
+	if o != nil && slices.ContainsFunc(contradicted, func(k terms.Key) bool { return o.Range.Contains(k.Space, k.Position()) }) {
+		return RefusedCur
+	}
 	if o == nil || o.Part != op.Part || !o.holds() {
 		return RefusedOldPart
 	}

@@ -98,10 +98,8 @@ func (c Leave) apply(s *State, index uint64, _ *Reply) Refusal {
 		ses.Leaving = true
 		return OK
 	}
-	for i := range s.Meta.Sections {
-		if s.Meta.Sections[i].Owner == c.Session {
-			return RefusedHeld
-		}
+	if len(s.Owned(c.Session)) > 0 {
+		return RefusedHeld
 	}
 	s.endWaiting(c.Session)
 	delete(s.Meta.Sessions, c.Session)
