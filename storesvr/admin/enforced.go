@@ -77,8 +77,8 @@ func (svc *Service) leaderStatus(ctx context.Context, set sets.SetInfo) *seqpb.S
 	own, cancel := context.WithTimeout(svc.ctx, 3*svc.peerTimeout())
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	rep, err := svc.statusOf(own, set)
-	if err != nil || !isFromLeader(rep) || rep.Sets[0].Name != set.Name {
+	rep := svc.statusOf(own, set)
+	if !isFromLeader(rep) || rep.Sets[0].Name != set.Name {
 		return nil
 	}
 	return rep.Sets[0]

@@ -1,8 +1,8 @@
 package admin
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -47,8 +47,8 @@ func (svc *Service) SetList(ctx context.Context, _ *seqpb.SetListRequest) (rep *
 func (svc *Service) fillHealth(ctx context.Context, info sets.SetInfo, s *seqpb.SetSummary) {
 	ctx, cancel := context.WithTimeout(ctx, setAskTimeout)
 	defer cancel()
-	rep, err := svc.statusOf(ctx, info)
-	if err != nil {
+	rep := svc.statusOf(ctx, info)
+	if rep == nil {
 		s.Health = "unreachable"
 		return
 	}
@@ -61,50 +61,33 @@ func (svc *Service) fillHealth(ctx context.Context, info sets.SetInfo, s *seqpb.
 	health.FillSummary(s, own)
 }
 
-// statusOf queries all stores of a Set concurrently and returns the most complete reply.
-func (svc *Service) statusOf(ctx context.Context, s sets.SetInfo) (*seqpb.StatusReply, error) {
+// statusOf queries all stores of a Set concurrently and returns the most complete reply, or nil if none answers.
+func (svc *Service) statusOf(ctx context.Context, s sets.SetInfo) *seqpb.StatusReply {
 	if s.Name == svc.cfg.Set {
-		return svc.Status(ctx, &seqpb.StatusRequest{})
-	}
-	if len(s.Stores) == 0 {
-		return nil, errNobodyToAsk
+		rep, _ := svc.Status(ctx, &seqpb.StatusRequest{})
+		return rep
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	type answer struct {
-		rep *seqpb.StatusReply
-		err error
-	}
-	answers := make(chan answer, len(s.Stores))
-	for _, addr := range s.Stores {
-		go func() {
-			rep, err := svc.cfg.ask(ctx, addr, &seqpb.StatusRequest{})
-			answers <- answer{rep, err}
-		}()
-	}
-	var out *seqpb.StatusReply
-	var errs []error
 	// Wait for all replies, so that no goroutine outlives this call. Prefer the leader's reply,
 	// which is the only one that lists leases.
-	for range s.Stores {
-		a := <-answers
-		switch {
-		case a.err != nil:
-			errs = append(errs, a.err)
-		case isFromLeader(a.rep):
-			out = a.rep
-			cancel() // A silent store would only delay the result.
-		case out == nil:
-			out = a.rep
+	replies := notify.Parallel(s.Stores, func(addr string) *seqpb.StatusReply {
+		rep, err := svc.cfg.ask(ctx, addr, &seqpb.StatusRequest{})
+		if err != nil {
+			return nil
 		}
+		if isFromLeader(rep) {
+			cancel() // A silent store would only delay the result.
+		}
+		return rep
+	})
+	if i := slices.IndexFunc(replies, isFromLeader); i >= 0 {
+		return replies[i]
 	}
-	if out == nil {
-		return nil, errors.Join(errs...)
-	}
-	return out, nil
+	return cmp.Or(replies...)
 }
 
 // isFromLeader reports whether a status is the leader's own. Other stores do not have the leader's report.
 func isFromLeader(rep *seqpb.StatusReply) bool {
-	return len(rep.Sets) > 0 && slices.ContainsFunc(rep.Sets[0].Stores, func(s *seqpb.StoreStatus) bool { return s.Role == "leader" && s.Report != nil })
+	return len(rep.GetSets()) > 0 && slices.ContainsFunc(rep.Sets[0].Stores, func(s *seqpb.StoreStatus) bool { return s.Role == "leader" && s.Report != nil })
 }
