@@ -51,6 +51,7 @@ type Keeper struct {
 	inherited     Heading
 	inheritedFile string
 	loaded        atomic.Bool
+	failures      atomic.Uint64
 
 	mu       sync.Mutex
 	firstDue time.Time // when the Set was first seen in service
@@ -60,9 +61,8 @@ type Keeper struct {
 	// lost says why the newest backup cannot be found, or is empty.
 	lost string
 	// asked is when the unanswered look at the directory began, or zero.
-	asked    time.Time
-	failure  string
-	failures uint64
+	asked   time.Time
+	failure string
 }
 
 // NewKeeper returns a Keeper. Call Run to start making backups.
@@ -117,11 +117,7 @@ func (k *Keeper) firstOverdue() string {
 }
 
 // Failures counts the attempts that failed.
-func (k *Keeper) Failures() uint64 {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.failures
-}
+func (k *Keeper) Failures() uint64 { return k.failures.Load() }
 
 // Covers returns the Set's counter growth up to the newest backup, or zero if there is no backup.
 func (k *Keeper) Covers() state.Coverage {
@@ -224,7 +220,7 @@ func (k *Keeper) noteFailure(err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.failure = err.Error()
-	k.failures++
+	k.failures.Add(1)
 }
 
 // FilePrefix begins the name of every backup that a store's Keeper writes.

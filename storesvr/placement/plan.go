@@ -287,15 +287,8 @@ func (p *plan) give(to terms.SessionID, s *Section, sign int) {
 	p.keys[to] += uint64(sign) * s.Keys
 }
 
-// heaviestFirst sorts sections by descending weight, so that assigning each to the least loaded
+// selectSections returns the wanted sections by descending weight, so that assigning each to the least loaded
 // session evens out the load.
-func (p *plan) heaviestFirst(secs []int) []int {
-	slices.SortStableFunc(secs, func(a, b int) int {
-		return cmp.Compare(p.in.Sections[b].weight(), p.in.Sections[a].weight())
-	})
-	return secs
-}
-
 func (p *plan) selectSections(want func(*Section) bool) []int {
 	var secs []int
 	for i := range p.in.Sections {
@@ -303,7 +296,10 @@ func (p *plan) selectSections(want func(*Section) bool) []int {
 			secs = append(secs, i)
 		}
 	}
-	return p.heaviestFirst(secs)
+	slices.SortStableFunc(secs, func(a, b int) int {
+		return cmp.Compare(p.in.Sections[b].weight(), p.in.Sections[a].weight())
+	})
+	return secs
 }
 
 func (p *plan) assignUnowned() {

@@ -78,9 +78,6 @@ func (h *host) initialMembers() (texts []string) {
 // Superseded reports whether a member has recovered the Set without this node.
 func (g *Group) Superseded() bool { return g.host.superseded.Load() }
 
-// NodeAt returns the ID of the member with the given Raft address, or "".
-func (h *host) NodeAt(addr string) string { return h.nodeAt(raft.ServerAddress(addr)) }
-
 // Meet processes a peer's handshake message, and returns an error if the connection must be
 // rejected.
 func (h *host) Meet(in raftnet.Preamble) error {

@@ -62,9 +62,10 @@ func (g *Group) LeastRequestsMax(own uint64) (least uint64, allKnown bool) {
 	return least, allKnown
 }
 
-func (c *calls) nodeAt(addr raft.ServerAddress) string {
+// NodeAt returns the ID of the member with the given Raft address, or "".
+func (c *calls) NodeAt(addr string) string {
 	for _, s := range c.servers() {
-		if s.Address == addr {
+		if string(s.Address) == addr {
 			return string(s.ID)
 		}
 	}

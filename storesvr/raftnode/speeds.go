@@ -28,7 +28,7 @@ type Speeds struct {
 
 // Speeds returns the current measurements. It does not wait for the disk.
 func (g *Group) Speeds() Speeds {
-	disk := g.writer.Disk()
+	disk := g.writer.Disk
 	s := Speeds{Disk: disk.State(), Writes: disk.Seconds, Elections: g.votes.Load()}
 	if !g.IsLeader() {
 		longestPause := g.cfg.Timeout / 5 // between two of Raft's heartbeats
@@ -36,11 +36,11 @@ func (g *Group) Speeds() Speeds {
 		return s
 	}
 	members := g.servers()
-	s.Outpaced = g.writer.Followers().AreFaster(g.raft.CurrentTerm(), members)
-	s.Overlapping = g.writer.Overlap().InEffect(g.raft.CurrentTerm())
+	s.Outpaced = g.writer.Followers.AreFaster(g.raft.CurrentTerm(), members)
+	s.Overlapping = g.writer.Overlap.InEffect(g.raft.CurrentTerm())
 	s.RoundTrips = map[string]time.Duration{}
 	for _, m := range members {
-		if roundTrip := g.writer.Followers().RoundTrip(m.ID); roundTrip > 0 {
+		if roundTrip := g.writer.Followers.RoundTrip(m.ID); roundTrip > 0 {
 			s.RoundTrips[string(m.ID)] = roundTrip
 			s.RoundTrip = max(s.RoundTrip, roundTrip)
 		}
@@ -50,7 +50,7 @@ func (g *Group) Speeds() Speeds {
 
 // MayOverlap reports whether the leader should begin its next commit before the previous one has ended.
 func (g *Group) MayOverlap() bool {
-	return g.writer.Overlap().Decide(g.raft.CurrentTerm(), func() (answering []raft.ServerID, voters int) {
+	return g.writer.Overlap.Decide(g.raft.CurrentTerm(), func() (answering []raft.ServerID, voters int) {
 		for _, m := range g.Members() {
 			if m.Voter {
 				voters++

@@ -57,7 +57,7 @@ func (g *Group) start(tr logwriter.Network) error {
 	g.logs.Commit = g.commitIndex
 	g.fsm.fit, g.fsm.sized, g.fsm.pace = g.logs.Fit, g.spaceSnapshots, g.paceSnapshot
 	peers := &guard.Transport{Network: tr, Log: &g.logs.Writing, Max: g.cfg.Timeout / guard.StuckShare, Contact: g.contact, Leaving: g.leaving, Leads: g.leadsTerm, Acks: g.acks}
-	peers.FollowersWait = func(term uint64) bool { return g.writer.Followers().AreWaiting(term, g.servers(), peers.Max) }
+	peers.FollowersWait = func(term uint64) bool { return g.writer.Followers.AreWaiting(term, g.servers(), peers.Max) }
 	g.pipelines = &peers.Open
 	g.newcomer = guard.NewNewcomer(peers, quietTimeouts*g.cfg.Timeout, g.log, g.term, g.join, g.host.follow)
 	snaps := &guard.Snapshots{SnapshotStore: g.st.Snapshots, Applied: g.raftApplied, Arriving: &g.newcomer.Arriving}

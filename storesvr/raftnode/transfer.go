@@ -72,7 +72,7 @@ func (c *calls) fastestFollower(ctx context.Context) (string, error) {
 		if len(candidates) == 0 {
 			return "", errNoSuccessor
 		}
-		fastest, acknowledged := c.writer.Followers().Fastest(candidates)
+		fastest, acknowledged := c.writer.Followers.Fastest(candidates)
 		if acknowledged >= newEntry || !notify.Pause(ctx, transferPause) {
 			return string(fastest), nil
 		}

@@ -34,10 +34,14 @@ func (r *Log) DeleteRange(from, to uint64) error {
 			return err
 		}
 		if !deleted {
-			return r.deleteRange(from, to)
+			break
 		}
 		<-time.After(c.pause)
 	}
+	if err := r.markRange(from, to); err != nil {
+		return err
+	}
+	return r.eraseDeleted()
 }
 
 // compaction is the progress of one DeleteRange.
@@ -85,13 +89,6 @@ func (c *compaction) markBatch() (marked bool, appendedAt time.Time, err error) 
 		return false, r.appendedAt, nil
 	}
 	return true, r.appendedAt, r.markDeletedBefore(next)
-}
-
-func (r *Log) deleteRange(from, to uint64) error {
-	if err := r.markRange(from, to); err != nil {
-		return err
-	}
-	return r.eraseDeleted()
 }
 
 func (r *Log) markRange(from, to uint64) error {

@@ -88,8 +88,8 @@ func (o *Overlap) Decide(term uint64, peers func() (answering []raft.ServerID, v
 	}
 	if now := time.Now(); now.Sub(o.checkedAt) >= overlapCheckEvery {
 		answering, voters := peers()
-		path := o.writer.followers.nearestMajority(term, answering, voters)
-		path.write = max(path.write, o.writer.disk.State().Typical)
+		path := o.writer.Followers.nearestMajority(term, answering, voters)
+		path.write = max(path.write, o.writer.Disk.State().Typical)
 		o.mode, o.checkedAt = o.mode.next(now, path), now
 	}
 	return o.mode.on

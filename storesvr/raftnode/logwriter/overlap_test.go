@@ -99,16 +99,16 @@ func TestOverlapJudgesTheNearestMajority(t *testing.T) {
 		"fast disks at the distance": {3, []measured{{distance: 500 * us}, {distance: 500 * us}}, 0, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := &Writer{disk: newDisk()}
-			w.overlap.writer = w
-			w.disk.typical.Add(c.leaderWrite)
+			w := &Writer{Disk: newDisk()}
+			w.Overlap.writer = w
+			w.Disk.typical.Add(c.leaderWrite)
 			var answering []raft.ServerID
 			for i, m := range c.followers {
 				id := raft.ServerID(rune('b' + i))
 				if !m.unlisted {
 					answering = append(answering, id)
 				}
-				w.followers.update(id, 1, func(p *follower) {
+				w.Followers.update(id, 1, func(p *follower) {
 					// All but one heartbeat and one append wait for an overloaded processor.
 					p.noteHeartbeat(m.distance)
 					for i := 2; i < distanceSamples || i == distanceSamples && !m.new; i++ {
@@ -119,13 +119,13 @@ func TestOverlapJudgesTheNearestMajority(t *testing.T) {
 				})
 			}
 			peers := func() ([]raft.ServerID, int) { return answering, c.voters }
-			if got := w.overlap.Decide(1, peers); got != c.want || w.overlap.InEffect(1) != c.want {
+			if got := w.Overlap.Decide(1, peers); got != c.want || w.Overlap.InEffect(1) != c.want {
 				t.Errorf("%s: overlap is %v", name, got)
 			}
-			if w.overlap.InEffect(2) || w.overlap.Decide(2, peers) {
+			if w.Overlap.InEffect(2) || w.Overlap.Decide(2, peers) {
 				t.Errorf("%s: a new term does not begin serial", name)
 			}
-			if time.Sleep(overlapCheckEvery); w.overlap.Decide(2, peers) {
+			if time.Sleep(overlapCheckEvery); w.Overlap.Decide(2, peers) {
 				t.Errorf("%s: a new term uses the old measurements", name)
 			}
 		})

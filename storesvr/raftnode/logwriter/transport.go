@@ -152,7 +152,7 @@ func (t *Transport) HeartbeatGap() time.Duration {
 // RequestPreVote implements the second half of rule 3. Every election begins with a pre-vote, except
 // that of a follower to which the leader hands over.
 func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
-	if !t.writer.isDurable(math.MaxUint64) || t.writer.disk.State().Pending > campaignWriteMax {
+	if !t.writer.isDurable(math.MaxUint64) || t.writer.Disk.State().Pending > campaignWriteMax {
 		return errDiskBehind
 	}
 	return t.Network.RequestPreVote(id, to, q, r)
@@ -175,7 +175,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *ra
 		return err
 	}
 	if IsHeartbeat(q) {
-		t.writer.followers.update(id, q.Term, func(p *follower) { p.noteHeartbeat(time.Since(sent)) })
+		t.writer.Followers.update(id, q.Term, func(p *follower) { p.noteHeartbeat(time.Since(sent)) })
 		return nil
 	}
 	return t.hold(id, q, r, time.Since(sent), t.closed)
@@ -187,11 +187,11 @@ func (t *Transport) hold(id raft.ServerID, q *raft.AppendEntriesRequest, r *raft
 		return nil
 	}
 	last := q.Entries[len(q.Entries)-1].Index
-	t.writer.followers.update(id, q.Term, func(p *follower) { p.acknowledge(last, took) })
+	t.writer.Followers.update(id, q.Term, func(p *follower) { p.acknowledge(last, took) })
 	if err := t.writer.awaitDurable(last, cancel); err != nil {
 		return err
 	}
-	t.writer.followers.update(id, q.Term, (*follower).release)
+	t.writer.Followers.update(id, q.Term, (*follower).release)
 	return nil
 }
 

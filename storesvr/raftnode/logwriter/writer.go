@@ -53,10 +53,12 @@ type Config struct {
 
 // Writer is the log store and the stable store of Raft. Run must be running while the node may lead.
 type Writer struct {
-	cfg       Config
-	disk      *Disk
-	followers Followers
-	overlap   Overlap
+	// Disk and Followers hold the measurements, and Overlap the decision whether commits overlap.
+	Disk      *Disk
+	Followers Followers
+	Overlap   Overlap
+
+	cfg Config
 	// turn is held during each write. It is a channel so that a stop can end the wait for a hung disk.
 	turn chan struct{}
 	// queued wakes Run. written is signaled after each write.
@@ -88,21 +90,12 @@ func New(cfg Config) (*Writer, error) {
 		return nil, fmt.Errorf("read the raft term: %w", err)
 	}
 	w := &Writer{
-		cfg: cfg, disk: newDisk(), turn: make(chan struct{}, 1), queued: make(chan struct{}, 1),
+		cfg: cfg, Disk: newDisk(), turn: make(chan struct{}, 1), queued: make(chan struct{}, 1),
 		written: notify.NewSignal(), ended: notify.NewFailure(), term: term, storedTerm: term,
 	}
-	w.followers.writer, w.overlap.writer = w, w
+	w.Followers.writer, w.Overlap.writer = w, w
 	return w, nil
 }
-
-// Disk returns the measurements of the writes.
-func (w *Writer) Disk() *Disk { return w.disk }
-
-// Followers returns the measurements of the followers.
-func (w *Writer) Followers() *Followers { return &w.followers }
-
-// Overlap returns the decision whether commits overlap.
-func (w *Writer) Overlap() *Overlap { return &w.overlap }
 
 // Run writes the pending entries and tests an idle disk, until Stop is called or a write fails.
 func (w *Writer) Run() {
@@ -115,10 +108,10 @@ func (w *Writer) Run() {
 		case <-w.queued:
 			_ = w.flush() // an error ends the Writer
 		case <-idle.C:
-			if w.disk.idleFor() >= probeAfter {
+			if w.Disk.idleFor() >= probeAfter {
 				_ = w.write(w.cfg.Log.StoreLogs)
 			}
-			idle.Reset(probeAfter - w.disk.idleFor())
+			idle.Reset(probeAfter - w.Disk.idleFor())
 		}
 	}
 }
@@ -302,7 +295,7 @@ func (w *Writer) inTurn(store func(pending []*raft.Log) error, always bool) erro
 		return nil
 	}
 
-	w.disk.begin()
+	w.Disk.begin()
 	var err error
 	if newTerm {
 		err = w.cfg.Stage([]byte(keyTerm), term)
@@ -310,7 +303,7 @@ func (w *Writer) inTurn(store func(pending []*raft.Log) error, always bool) erro
 	if err == nil {
 		err = store(entries)
 	}
-	w.disk.end()
+	w.Disk.end()
 	if err != nil {
 		w.ended.Set(err)
 		return err

@@ -20,8 +20,6 @@ const callbackTimeout = time.Second
 // errCallbackOnly ends a connection that a peer opened only to verify this node's identity.
 var errCallbackOnly = errors.New("the connection was only an identity callback")
 
-type pendingNonces map[string]bool
-
 // newNonce creates and registers the nonce of an outgoing handshake. The returned function
 // unregisters it.
 func (l *streamLayer) newNonce() (word string, end func()) {
