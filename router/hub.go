@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -28,11 +29,8 @@ type publication struct {
 
 // NewHub returns a hub that holds t, or the empty table if t is nil.
 func NewHub(t *Table) *Hub {
-	if t == nil {
-		t = &Table{}
-	}
 	h := &Hub{}
-	h.current.Store(&publication{table: t, superseded: make(chan struct{})})
+	h.current.Store(&publication{table: cmp.Or(t, &Table{}), superseded: make(chan struct{})})
 	return h
 }
 

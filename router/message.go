@@ -111,9 +111,15 @@ func parseSet(pb *seqpb.SetRoutes) (SetDelta, error) {
 	if err := status.CheckTexts("set name", pb.Name); err != nil {
 		return none, err
 	}
-	s := SetDelta{Name: pb.Name, Version: pb.Version, Since: pb.Since, SectionCount: pb.Sections}
+	s := SetDelta{Name: pb.Name, Version: pb.Version, Since: pb.Since, SectionCount: pb.Sections, Stores: pb.Stores}
 	var err error
 	if s.Ranges, err = parseRanges(pb); err != nil {
+		return none, err
+	}
+	if len(pb.Stores) > storesMax {
+		return none, status.Malformedf("stores", "set %q has %d, at most %d are read", pb.Name, len(pb.Stores), storesMax)
+	}
+	if err := status.CheckTexts("stores", pb.Stores...); err != nil {
 		return none, err
 	}
 	if s.Version == 0 {
@@ -121,8 +127,7 @@ func parseSet(pb *seqpb.SetRoutes) (SetDelta, error) {
 			return none, status.Malformedf("version", "set %q has owners but no version", pb.Name)
 		}
 		s.SectionCount = 0
-		s.Stores, err = parseStores(pb)
-		return s, err
+		return s, nil
 	}
 	s.Restores = Restores{TimesMS: pb.RestoresMs, Floor: pb.RestoreFloor}
 	if s.Changes, err = parseChanges(pb); err != nil {
@@ -131,18 +136,8 @@ func parseSet(pb *seqpb.SetRoutes) (SetDelta, error) {
 	if err := s.validate(); err != nil {
 		return none, status.Malformedf("sets", "%v", err)
 	}
-	if s.Nodes, err = parseNodes(pb); err != nil {
-		return none, err
-	}
-	s.Stores, err = parseStores(pb)
+	s.Nodes, err = parseNodes(pb)
 	return s, err
-}
-
-func parseStores(pb *seqpb.SetRoutes) ([]string, error) {
-	if len(pb.Stores) > storesMax {
-		return nil, status.Malformedf("stores", "set %q has %d, at most %d are read", pb.Name, len(pb.Stores), storesMax)
-	}
-	return pb.Stores, status.CheckTexts("stores", pb.Stores...)
 }
 
 func parseRanges(pb *seqpb.SetRoutes) ([]sets.Range, error) {
