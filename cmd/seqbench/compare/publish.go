@@ -232,6 +232,9 @@ func (o *publishOptions) measure(ctx context.Context, p part, progress io.Writer
 	}
 	if p.command != "" {
 		r.Complete, r.Output = true, strings.Split(strings.TrimSpace(output.String()), "\n")
+		if r.SDKTable() == "" && !slices.ContainsFunc(r.Output, callCostLine.MatchString) {
+			return fmt.Errorf("%s printed no figures", p.command) // A skipped benchmark exits with status 0.
+		}
 	} else if err := readJSON(filepath.Join(dir, "comparison.json"), r); err != nil {
 		return err
 	}

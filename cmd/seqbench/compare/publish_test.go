@@ -164,11 +164,14 @@ func TestNothingIsPublishedFromAResultWithOtherFlags(t *testing.T) {
 
 func TestAFailedPartKeepsItsResultAndThePages(t *testing.T) {
 	enterMeasuredRepository(t, func(string, *results) {})
-	testenv.Must(t, os.CopyFS("scripts", fstest.MapFS{"bench-sdks": {Data: []byte("#!/bin/sh\nexit 1\n"), Mode: 0o755}}))
+	testenv.Must(t, os.Mkdir("scripts", 0o755))
 	saved := contents(t, resultsPath+"/sdks.json")
-	code, stderr := publish(t, "--parts=sdks")
-	if code != cli.ExitFailed || !strings.Contains(stderr, "--parts sdks") || contents(t, pagePath) != "old" || contents(t, resultsPath+"/sdks.json") != saved {
-		t.Errorf("exit %d: %s", code, stderr)
+	for _, script := range []string{"exit 1", "echo skipped"} {
+		testenv.Must(t, os.WriteFile("scripts/bench-sdks", []byte("#!/bin/sh\n"+script+"\n"), 0o755))
+		code, stderr := publish(t, "--parts=sdks")
+		if code != cli.ExitFailed || !strings.Contains(stderr, "--parts sdks") || contents(t, pagePath) != "old" || contents(t, resultsPath+"/sdks.json") != saved {
+			t.Errorf("%s: exit %d: %s", script, code, stderr)
+		}
 	}
 }
 
