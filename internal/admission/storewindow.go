@@ -16,7 +16,7 @@ type StoreWindow struct {
 	spare *Gate
 	node  *Node
 
-	ruleMu  sync.Mutex // guards the fields below; it is taken before gate.mu
+	ruleMu  sync.Mutex // guards the fields below; it is taken before Gate.mu
 	rule    storeLimit
 	latency backoff.Latency
 	// lastAnswer is when work was last served.
