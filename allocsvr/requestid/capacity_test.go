@@ -110,6 +110,10 @@ func TestLargeCacheIsIndexedLazilyAfterRestart(t *testing.T) {
 	}
 	f.want(uid(0), reqID(0), 1, start+n, 1, true)
 	f.restart()
+	if e, err := f.table.Parting(sectionOf(uid(0)), start+n); err != nil || len(e.Entries) != n {
+		t.Errorf("a handover has %d entries, want %d: %v", len(e.Entries), n, err)
+	}
+	f.restart()
 	f.table.Trim(start + n)
 	if got := f.table.Stats().Entries; got != n {
 		t.Errorf("%d entries, want %d", got, n)
