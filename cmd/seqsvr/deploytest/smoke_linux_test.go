@@ -47,6 +47,9 @@ func smoke(t *testing.T, servers string, deploy func(*network)) {
 
 		if len(n.nodes) > 1 {
 			lost := slices.DeleteFunc(slices.Clone(n.nodes), func(p *process) bool { return !p.runsOn("10.0.0.1") })
+			if len(lost) == 0 {
+				t.Fatal("no process runs on the first machine")
+			}
 			killAll(lost...)
 			expectService("the loss of a machine's processes")
 			startAll(lost...)
