@@ -135,7 +135,7 @@ func (f *conn) sendLocked(k *Call, left time.Duration) error {
 	f.sendClusterLocked()
 	f.sendTokenLocked()
 	at := len(f.out)
-	out, err := appendMessage(Begin(f.out, k.kind, arg, f.number+1), k.request)
+	out, err := k.request.Marshal(Begin(f.out, k.kind, arg, f.number+1))
 	if err != nil {
 		return err
 	}
@@ -204,7 +204,7 @@ func (f *conn) editWatch(k *Call, q message) error {
 		return errConnClosed
 	}
 	at := len(f.out)
-	out, err := appendMessage(Begin(f.out, EditWatch, 0, k.number), q)
+	out, err := q.Marshal(Begin(f.out, EditWatch, 0, k.number))
 	if err != nil {
 		return err
 	}
@@ -411,7 +411,7 @@ func (k *Call) outcome(h Head, body []byte) error {
 		}
 		return io.EOF
 	}
-	if err := parseMessage(body, k.reply); err != nil {
+	if err := k.reply.Unmarshal(body); err != nil {
 		return malformedReply(err)
 	}
 	return nil

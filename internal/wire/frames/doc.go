@@ -19,8 +19,5 @@
 //     resynchronize.
 //   - Before the reader allocates a frame body, it checks the length against a limit and reserves
 //     the memory. An oversized body is skipped, and fails only its own request.
-//   - The messages are those of proto/, in protobuf encoding. The hot-path messages have a
-//     hand-written codec that allocates only what the keys need. It is tested against the generated
-//     codec, and falls back to it for rare fields. With only the generated codec, one busy client gets
-//     about a tenth fewer inbox numbers a second.
+//   - The messages are those of proto/, in protobuf encoding.
 package frames

@@ -18,8 +18,9 @@ func TestDocumentedExampleMatchesWireFormat(t *testing.T) {
 	}
 	_, example, _ := strings.Cut(string(page), "```\n")
 	example, _, _ = strings.Cut(example, "```")
-	request := frameOf(Alloc, 0, 1, AppendAllocRequest(nil, &seqpb.AllocRequest{Space: "uid", Uids: []uint64{42}}))
-	reply, err := AppendAllocReply(nil, &seqpb.AllocReply{First: []uint64{58}})
+	body, _ := (&seqpb.AllocRequest{Space: "uid", Uids: []uint64{42}}).Marshal(nil)
+	request := frameOf(Alloc, 0, 1, body)
+	reply, err := (&seqpb.AllocReply{First: []uint64{58}}).Marshal(nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -61,13 +61,13 @@ func TestFrameEncodingsMatchGoldenFile(t *testing.T) {
 			}},
 		}},
 	} {
-		b, err := appendMessage(Begin(nil, c.kind, 500, 7), c.m)
+		b, err := c.m.Marshal(Begin(nil, c.kind, 500, 7))
 		if err != nil {
 			t.Fatal(err)
 		}
 		Finish(b, 0)
 		got := reflect.New(reflect.TypeOf(c.m).Elem()).Interface().(message)
-		if err := parseMessage(g.Check(c.name, b)[HeadBytes:], got); err != nil || !reflect.DeepEqual(got, c.m) {
+		if err := got.Unmarshal(g.Check(c.name, b)[HeadBytes:]); err != nil || !reflect.DeepEqual(got, c.m) {
 			t.Errorf("%s: parsed %+v, %v", c.name, got, err)
 		}
 	}

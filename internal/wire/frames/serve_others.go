@@ -156,7 +156,7 @@ func (s *sender[M]) Send(m M) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := len(c.out)
-	out, err := appendMessage(Begin(c.out, Reply, 0, s.number), m)
+	out, err := m.Marshal(Begin(c.out, Reply, 0, s.number))
 	if err != nil {
 		return err
 	}
