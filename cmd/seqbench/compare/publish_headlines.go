@@ -10,10 +10,6 @@ const (
 	withoutIDs = ", without IDs"
 )
 
-// A headline is a row of the READMEs' table, without its title: a figure of seqsvr, and the same figure of
-// the alternatives that do the same work.
-type headline struct{ English, Chinese string }
-
 // productOf names an alternative in the READMEs without its settings, which the performance page has.
 func productOf(s *systemResults) string {
 	if strings.HasPrefix(s.Name, "redis") {
@@ -22,34 +18,23 @@ func productOf(s *systemResults) string {
 	return s.Title
 }
 
-// headlineOf takes one figure from each of the systems.
-func (r *results) headlineOf(cell func(*systemResults) string, own string, peers ...string) headline {
+// headlineOf returns a row of the READMEs' table, without its title: a figure of seqsvr, and the same figure of
+// the alternatives that do the same work.
+func (r *results) headlineOf(cell func(*systemResults) string, own string, peers ...string) string {
 	var others []string
 	for _, name := range peers {
 		others = append(others, productOf(r.system(name))+" "+cell(r.system(name)))
 	}
-	english := cell(r.system(own)) + " | " + strings.Join(others, "<br>")
-	return headline{english, chinese.Replace(english)}
+	return cell(r.system(own)) + " | " + strings.Join(others, "<br>")
 }
 
-// Headlines returns the figures of the READMEs.
-func (f figures) Headlines() map[string]headline {
-	rate := func(workload string) func(*systemResults) string {
-		return func(s *systemResults) string { return measured(s.Medians[workload].PerSecond) }
-	}
-	tail := func(s *systemResults) string {
-		latency := s.pacedLatency("users-paced", p999Of)
-		if latency == fellBehind || latency == notMeasured {
-			return latency
-		}
-		return latency + " ms"
-	}
+// Headlines returns the figures of the READMEs. They leave out a lead that is within the spread of its rounds.
+func (f figures) Headlines() map[string]string {
+	rate := func(s *systemResults) string { return measured(s.Medians["users"].PerSecond) }
 	steady := func(s *systemResults) string { return measured(s.steadyRuns()[withIDs].FullRate) }
 	outage := func(s *systemResults) string { return seconds(s.outage()) }
-	return map[string]headline{
-		"Inboxes":       f["inboxes"].headlineOf(rate("users"), "seqsvr", "redis-wait"),
-		"InboxTail":     f["inboxes"].headlineOf(tail, "seqsvr", "redis-wait"),
-		"InboxFleet":    f["fleet"].headlineOf(rate("users"), "seqsvr", "redis-wait"),
+	return map[string]string{
+		"Inboxes":       f["inboxes"].headlineOf(rate, "seqsvr", "redis-wait"),
 		"Conversations": f["conversations"].headlineOf(steady, "seqsvr-exact", "redis-wait"),
 		"Outage":        f["kills"].headlineOf(outage, "seqsvr-exact", "redis-wait", "etcd"),
 	}
@@ -85,6 +70,3 @@ func (s *systemResults) killTotals() (total killResult) {
 }
 
 func seconds(x float64) string { return fmt.Sprintf("%.2f s", x) }
-
-// chinese translates the cells of a headline that have no figure.
-var chinese = strings.NewReplacer(fellBehind, "未跟上速率", notMeasured, "未测量")

@@ -129,7 +129,7 @@ func TestPublishedHeadlinesCompareWithThePeerThatDoesTheSameWork(t *testing.T) {
 		first = contents(t, "README.md")
 	}
 	headlines := []string{
-		"| 6,000 | Redis 8,000 |", "| 5,000 | Redis 8,000 |", "| 3.0 ms | Redis 3.0 ms |", "| 0.50 s | Redis 3.00 s<br>etcd 1.50 s |",
+		"| 6,000 | Redis 8,000 |", "| 5,000 | Redis 8,000 |", "| 0.50 s | Redis 3.00 s<br>etcd 1.50 s |",
 	}
 	for path, own := range map[string][]string{
 		"README.md":            append(headlines, "# Top\n\n## Performance\n\n| Measurement", "often faster.\n\n## Limits\n"),
