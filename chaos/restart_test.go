@@ -133,7 +133,7 @@ func (s *stage) restartWithBrokenBinary(in binaryLinks, p *cluster.Process) {
 // all its sections to other nodes.
 func (s *stage) restartWithNewArena(p *cluster.Process) {
 	t := s.t
-	p.Configure("arena", p.ArenaPath+"-2")
+	must(t, p.Configure("arena", p.ArenaPath+"-2"))
 	s.planned("restart empty", p.ID, func() {
 		rep, err := s.f.restart(t, p.ID)
 		must(t, err)

@@ -80,8 +80,11 @@ func (m *Process) writeConfig() error {
 	return os.WriteFile(m.configPath, []byte(b.String()), 0o644)
 }
 
-// Configure changes a key in the configuration file. The change takes effect at the next start.
-func (m *Process) Configure(key, value string) { m.settings[key] = value }
+// Configure changes a key in the configuration file. The change takes effect at the next start, also one in place.
+func (m *Process) Configure(key, value string) error {
+	m.settings[key] = value
+	return m.writeConfig()
+}
 
 // StartReady starts the process and waits until it is ready.
 func (m *Process) StartReady(ctx context.Context) error {

@@ -40,8 +40,7 @@ func (n *network) startSetOfOne(i int, initFlags string) {
 	}
 	host := fmt.Sprintf("10.0.0.%d", i)
 	n.run(fmt.Sprintf("seqsvr init %s --nodes n%d=%s --out cluster", initFlags, i, host))
-	// Linux shares the processors among sessions. In one session, all nodes together would get one process's share.
-	n.nodes = append(n.nodes, n.start(on(host, fmt.Sprintf("setsid seqsvr run --config cluster/n%d/seqsvr.yaml", i))))
+	n.nodes = append(n.nodes, n.start(on(host, fmt.Sprintf("seqsvr run --config cluster/n%d/seqsvr.yaml", i))))
 }
 
 // hashBound matches the bound of a range of hashes, which means nothing to a reader.

@@ -138,7 +138,10 @@ func (s *shell) startOnly(line string) *process {
 }
 
 func (p *process) start() *process {
-	p.s.must(p.Start(p.s.command("exec " + p.line)))
+	cmd := p.s.command("exec " + p.line)
+	// Linux shares the processors among sessions. In one session, all nodes together would get one process's share.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
+	p.s.must(p.Start(cmd))
 	return p
 }
 
