@@ -21,6 +21,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/cluster"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // olderRelease returns the binaries of a release below state.MinVersion.
@@ -106,8 +107,10 @@ func TestFullStopUpgradeDuringAMigration(t *testing.T) {
 		}
 	}
 	must(t, r.WaitReady(ctx))
-	if !r.upgraded() {
-		t.Fatal("the cluster serves below the newest cluster version")
+	var status answers.Status
+	must(t, json.Unmarshal([]byte(r.seqctl(r.newBin, "status")), &status))
+	if len(status.Sets) != 2 || min(status.Sets[0].ClusterVersion, status.Sets[1].ClusterVersion) < state.MinVersion {
+		t.Fatalf("want two Sets at cluster version %d or later, got %+v", state.MinVersion, status.Sets)
 	}
 	if resumed := r.migration(r.newBin); resumed.State == "done" {
 		t.Fatal("the migration ended before any call")
@@ -115,6 +118,8 @@ func TestFullStopUpgradeDuringAMigration(t *testing.T) {
 	allocate()
 	testenv.Eventually(t, 5*time.Minute, "the migration is done", func() bool { return r.migration(r.newBin).State == "done" })
 	allocate()
+	// A version above the minimum waits for all Sets.
+	testenv.Eventually(t, time.Minute, "both Sets have the newest cluster version", r.upgraded)
 	t.Logf("the cluster stopped after %d of %d keys had moved", before.Keys, keys)
 
 	r.expectRefusal(r.oldBin, needsNewBinary, "backup", filepath.Join(r.dir, "backup"))
