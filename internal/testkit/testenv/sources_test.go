@@ -43,7 +43,7 @@ func smallRepository(t *testing.T) string {
 		"nested/process_test.go":  {Data: []byte(processTest)},
 		"nested/go.mod":           {Data: []byte(nestedModule)},
 	}))
-	for _, name := range []string{"testkit/testenv", "wire/nodeaddr"} {
+	for _, name := range []string{"notify", "testkit/child", "testkit/testenv", "wire/nodeaddr"} {
 		Must(t, os.CopyFS(filepath.Join(root, "internal", name), os.DirFS("../../"+name)))
 	}
 	// These files need further packages.
