@@ -84,7 +84,7 @@ func TestSimulatorDetectsReturnToStoresThatMissedARecovery(t *testing.T) {
 }
 
 func TestGuaranteesHoldWithLateRepliesAndRecoveries(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	t.Parallel()
 	for fault, opt := range map[string]Options{
 		"late-replies": {Faults: Faults{"late-replies": 1}, ExactKeys: 2, Duration: 30 * time.Second},

@@ -251,7 +251,7 @@ func TestParcelScenariosFailWithSafeguardDisabled(t *testing.T) { expectViolatio
 func TestParcelScenariosPassWithSafeguardsEnabled(t *testing.T) { expectNoViolations(t, parcelTraps) }
 
 func TestBrokenHandoversAmongOtherOperationsKeepAllGuarantees(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	t.Parallel()
 	for name, opt := range map[string]Options{
 		"crashes skip nothing": {Faults: Faults{"restart-alloc": 2, "kill-leader": 1}, Lossless: true, IdleAfter: 200 * time.Millisecond},

@@ -11,7 +11,7 @@ import (
 // The port stays blocked for up to 10 s. The downtime limits are shorter, so the cluster must work
 // around the blocked port.
 func TestKeysStayAvailableWhenPortIsBlocked(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	t.Parallel()
 	for fault, limit := range map[string]time.Duration{"block-alloc-port": 7 * time.Second, "block-leader-port": 5 * time.Second} {
 		t.Run(fault, func(t *testing.T) {

@@ -108,7 +108,7 @@ func TestTakeoverScenariosPassWithSafeguardsEnabled(t *testing.T) {
 }
 
 func TestBrokenTakeoversAmongOtherOperationsKeepAllGuarantees(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	t.Parallel()
 	for name, opt := range map[string]Options{
 		"handovers":  {Faults: Faults{"broken-handover": 6, "kill-leader": 1}},
