@@ -294,12 +294,7 @@ func (s *Spaces) All() []terms.Space { return s.all }
 
 // Named finds a space by name. An empty name selects the default space.
 func (s *Spaces) Named(name string) (terms.Space, bool) {
-	name = cmp.Or(name, terms.DefaultSpace)
-	i := slices.IndexFunc(s.all, func(sp terms.Space) bool { return sp.Name == name })
-	if i < 0 {
-		return terms.Space{}, false
-	}
-	return s.all[i], true
+	return terms.SpaceNamed(s.all, cmp.Or(name, terms.DefaultSpace))
 }
 
 // spaceSteps chooses the reservation sizes for one space's keys, and keeps statistics on them.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
@@ -125,11 +124,5 @@ func powerLossOfSet(r *run, set string) error {
 
 // each acts on all nodes concurrently.
 func each(nodes []string, act func(node string) error) error {
-	errs := make([]error, len(nodes))
-	var wg sync.WaitGroup
-	for i, node := range nodes {
-		wg.Go(func() { errs[i] = act(node) })
-	}
-	wg.Wait()
-	return errors.Join(errs...)
+	return errors.Join(notify.Parallel(nodes, act)...)
 }

@@ -190,10 +190,8 @@ func (c *Cluster) compareIssued(found []*replica) {
 
 func parseKey(text string) (terms.Key, error) {
 	name, rest, _ := strings.Cut(text, "/")
-	for _, s := range append(terms.DefaultSpaces(), exactSpace) {
-		if s.Name == name {
-			return s.Parse(rest)
-		}
+	if s, ok := terms.SpaceNamed(append(terms.DefaultSpaces(), exactSpace), name); ok {
+		return s.Parse(rest)
 	}
 	return terms.Key{}, terms.ErrBadKey
 }

@@ -141,11 +141,11 @@ func (f *Files) Read(ctx context.Context, out io.Writer, settings *state.Meta, s
 
 func findSpace(settings *state.Meta, name string) (terms.Space, error) {
 	spaces := settings.Spaces()
-	i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.Name == name })
-	if i < 0 {
+	space, ok := terms.SpaceNamed(spaces, name)
+	if !ok {
 		return terms.Space{}, fmt.Errorf("the data has no such space, but only %s", strings.Join(terms.LiveNames(spaces), ", "))
 	}
-	return spaces[i], checkSpace(spaces[i], settings)
+	return space, checkSpace(space, settings)
 }
 
 // checkSpace returns the reason why a space cannot continue from a file, if there is one.

@@ -28,7 +28,7 @@ func (r *results) headlineOf(cell func(*systemResults) string, own string, peers
 	return cell(r.system(own)) + " | " + strings.Join(others, "<br>")
 }
 
-// Headlines returns the figures of the READMEs. They leave out a lead that is within the spread of its rounds.
+// Headlines returns the figures of the READMEs. List here only leads that exceed the spread of their rounds.
 func (f figures) Headlines() map[string]string {
 	rate := func(s *systemResults) string { return measured(s.Medians["users"].PerSecond) }
 	steady := func(s *systemResults) string { return measured(s.steadyRuns()[withIDs].FullRate) }

@@ -251,11 +251,11 @@ func (im *importing) add(row counters.Row) error {
 	}
 	s := im.spaces[key.Space()]
 	if s == nil {
-		i := slices.IndexFunc(im.known, func(sp terms.Space) bool { return sp.Name == key.Space() })
-		if i < 0 {
+		space, ok := terms.SpaceNamed(im.known, key.Space())
+		if !ok {
 			return fmt.Errorf("the cluster has no space %q", key.Space())
 		}
-		s = &spaceSummary{space: im.known[i], largest: row}
+		s = &spaceSummary{space: space, largest: row}
 		im.spaces[key.Space()] = s
 	}
 	s.hasFingerprint = s.hasFingerprint || row.Fingerprint != ""
