@@ -25,7 +25,7 @@ const fakeSections = 16
 type fakeCluster struct {
 	*fake.Cluster
 	nodes map[string]*fakeNode
-	// provisional marks the tables that GetRoutes returns, as the nodes of a closed Set do.
+	// provisional marks the whole tables that GetRoutes returns, as the nodes of a closed Set do.
 	provisional bool
 }
 
@@ -406,7 +406,7 @@ func (f *fakeConn) GetRoutes(ctx context.Context, req *seqpb.RoutesRequest) (*se
 	f.n.c.change(func() { f.n.fetches = append(f.n.fetches, time.Now()) })
 	table, err := f.n.GetRoutes(ctx, req)
 	if err == nil {
-		f.n.c.change(func() { table.Provisional = f.n.c.provisional })
+		f.n.c.change(func() { table.Provisional = f.n.c.provisional && req.Set == "" })
 	}
 	return table, err
 }

@@ -236,7 +236,8 @@ func (r *routes) getRoutes(ctx context.Context, c frames.Conn, q *seqpb.RoutesRe
 	if err != nil {
 		return reply, err
 	}
-	reply.provisional = pb.Provisional
+	// Only the whole table says whether its cluster is open, so the routes of one Set must not bind the client.
+	reply.provisional = pb.Provisional || q.Set != ""
 	if reply.delta, err = router.ParseDelta(pb); err != nil {
 		return reply, err
 	}

@@ -239,6 +239,27 @@ func TestClientBesideAClosedSetTakesTheFirstOpenCluster(t *testing.T) {
 	})
 }
 
+// A client that finds a Set down asks for that Set's routes alone, and such a reply is never marked as provisional.
+func TestRefusedCallsBindNoClientToAClosedSet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRepointed()
+		r.old.provisional = true
+		for _, n := range r.old.nodes {
+			n.fail = func(string) seqpb.Code { return seqpb.Code_CODE_NOT_READY }
+			n.leaderless = true
+		}
+		c := r.client(t, discardLog, client.WithBudget(time.Minute))
+		if _, err := c.Alloc(t.Context(), client.UID(0)); err == nil {
+			t.Fatal("the closed Set has issued a number")
+		}
+		r.replace()
+		time.Sleep(2 * time.Second)
+		if work(t, c, 1); c.Routes().ClusterID != "id-2" {
+			t.Errorf("the client uses %s", c.Routes().ClusterID)
+		}
+	})
+}
+
 func TestUnknownSpaceIsInvalidOnlyInAnOpenCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, key := newRepointed(), client.Name("chat", "room")
