@@ -22,6 +22,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/router"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -195,10 +196,11 @@ func TestEveryProtocolRejectsBadTokensEvenWithStaleOrMissingUserList(t *testing.
 	o := Options{Allocs: 2}
 	o.Redis, o.HTTP, o.Sections, o.LeaseTTL = "127.0.0.1:0", "127.0.0.1:0", 16, 30*time.Second
 	var noStores bool
+	nowhere := []string{closedPort(t)}
 	o.Alloc = func(cfg *node.AllocConfig) {
 		cfg.Neighbours = nil
 		if noStores {
-			cfg.Stores = []string{closedPort(t)}
+			cfg.Stores = nowhere
 		}
 	}
 	c := start(t, o)
@@ -223,8 +225,16 @@ func TestEveryProtocolRejectsBadTokensEvenWithStaleOrMissingUserList(t *testing.
 	u.remove("former")
 	l.valid = u.add(&seqpb.User{Name: "new", Role: "admin"})
 
+	routesFile, storeAddrs := filepath.Join(c.opts.Dir, alloc.id, "routes"), c.storeAddrs(alloc.set)
 	restartAlloc := func(cache []byte, isolated bool) {
 		alloc.kill()
+		// An AllocSvr also finds its stores in its cached routes.
+		routes, err := router.Load(routesFile)
+		must(t, err)
+		if routes.Sets[0].Stores = storeAddrs; isolated {
+			routes.Sets[0].Stores = nowhere
+		}
+		must(t, router.Save(routesFile, routes))
 		must(t, os.RemoveAll(cacheFile))
 		if cache != nil {
 			must(t, os.WriteFile(cacheFile, cache, 0o600))
