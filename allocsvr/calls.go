@@ -42,16 +42,22 @@ func (s *Server) GetRoutes(_ context.Context, req *seqpb.RoutesRequest) (*seqpb.
 
 func (s *Server) wholeTable(t *router.Table) *seqpb.RouteTable {
 	whole := t.Whole().Message()
-	whole.Provisional = s.Provisional()
+	whole.Provisional = s.provisionalWith(t)
 	return whole
 }
 
 // Provisional reports whether a client must not take this node's cluster for its own yet. Nodes that have only
 // started without their volumes form a cluster of one closed Set, so such a cluster must first be known to be open.
-func (s *Server) Provisional() bool {
+func (s *Server) Provisional() bool { return s.provisionalWith(s.hub.Load()) }
+
+func (s *Server) provisionalWith(t *router.Table) bool {
 	sv := s.serving.Load()
 	open := sv != nil && sv.Told() && sv.Closed() == nil
-	return !open && len(s.hub.Load().Sets) <= 1
+	// A node that changes clusters gets its session before its routes. Either may be that of the empty cluster.
+	if id := s.ClusterID(); id != "" && t.Known() && id != t.ClusterID {
+		return true
+	}
+	return !open && len(t.Sets) <= 1
 }
 
 func (s *Server) knownRoutes(req *seqpb.RoutesRequest) (*router.Table, error) {

@@ -115,6 +115,29 @@ func TestCallerWithStaleRoutesGetsRouteChangesInReply(t *testing.T) {
 	})
 }
 
+func TestNodeIsProvisionalWhileItsRoutesAndItsSessionAreOfDifferentClusters(t *testing.T) {
+	for _, severalSets := range []bool{false, true} {
+		inRig(t, auto, func(r *rig) {
+			a := r.boot("a1")
+			a.wantNext(t, uid(1), 1)
+			pb, err := a.GetRoutes(t.Context(), &seqpb.RoutesRequest{})
+			if err != nil || pb.Provisional {
+				t.Fatalf("a serving node: %v, %v", pb, err)
+			}
+			pb.ClusterId = "former"
+			if severalSets {
+				pb.Sets = append(pb.Sets, &seqpb.SetRoutes{Name: "s2"})
+			}
+			if err := (&leader{Server: a.Server}).Routed(pb); err != nil {
+				t.Fatal(err)
+			}
+			if pb, err = a.GetRoutes(t.Context(), &seqpb.RoutesRequest{}); err != nil || !pb.Provisional || !a.Provisional() {
+				t.Errorf("the routes of the former cluster would bind a client: %v, %v", pb, err)
+			}
+		})
+	}
+}
+
 func TestNodeRedirectsKeyThatBelongsToAnotherShard(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
