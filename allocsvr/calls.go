@@ -51,7 +51,7 @@ func (s *Server) wholeTable(t *router.Table) *seqpb.RouteTable {
 func (s *Server) Provisional() bool { return s.provisionalWith(s.hub.Load()) }
 
 func (s *Server) provisionalWith(t *router.Table) bool {
-	sv := s.serving.Load()
+	sv := s.serving.Load() // Load it before the cluster ID, which a new session sets first.
 	open := sv != nil && sv.Told() && sv.Closed() == nil
 	// A node that changes clusters gets its session before its routes. Either may be that of the empty cluster.
 	if id := s.ClusterID(); id != "" && t.Known() && id != t.ClusterID {
