@@ -12,20 +12,14 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
-	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // redisSpaces has the space in which each database of the load counts names. Database 2 would be in orders
 // without its entry, and database 4 has none.
 var redisSpaces = map[int]string{0: "conv", 1: "orders", 2: "invoices", 4: "tickets"}
 
-// redisDatabasesOf returns a node's setting. One node of the second Set differs from the others in database 9.
-func redisDatabasesOf(node string) string {
-	if node == "a4" {
-		return "1=orders,2=invoices,9=invoices"
-	}
-	return "1=orders,2=invoices,9=orders"
-}
+// redisDatabases is the setting of every node.
+const redisDatabases = "1=orders,2=invoices"
 
 func (r *upgradeRig) incr(ctx context.Context, addr string, db int) (int64, error) {
 	c := redis.NewClient(&redis.Options{Addr: addr, DB: db, ReadTimeout: time.Minute, MaxRetries: -1, DialerRetries: 1})
@@ -67,15 +61,6 @@ func (r *upgradeRig) startRedisLoad() (stop func() (last map[int]int64)) {
 // checkRedisDatabases runs once the cluster version is raised.
 func (r *upgradeRig) checkRedisDatabases(stopLoad func() map[int]int64) {
 	t := r.t
-	// Only a release that stores no mapping lets the nodes count database 9 in different spaces.
-	if state.MinVersion < state.LogoutsVersion {
-		for _, m := range r.Allocs {
-			testenv.Eventually(t, time.Minute, m.ID+" refuses database 9", func() bool {
-				_, err := r.incr(t.Context(), m.RedisAddr, 9)
-				return strings.Contains(fmt.Sprint(err), "seqctl redis map 9=SPACE")
-			})
-		}
-	}
 	last := stopLoad()
 	for db, space := range redisSpaces {
 		var n int64

@@ -59,7 +59,7 @@ func startUpgradeRig(t *testing.T, oldBin string, storeSettings map[string]strin
 		LeaseTTL: 5 * time.Second, RaftTimeout: time.Second, // long timeouts, so that a busy disk causes no election
 		Settings: func(node string) map[string]string {
 			if strings.HasPrefix(node, "a") { // an AllocSvr
-				return map[string]string{"redis_databases": redisDatabasesOf(node)}
+				return map[string]string{"redis_databases": redisDatabases}
 			}
 			return storeSettings
 		},

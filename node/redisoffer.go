@@ -12,14 +12,13 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // offerTimeout limits one offer, and so the time by which it can delay the node's readiness.
 const offerTimeout = 3 * time.Second
 
-// offerPoll is the delay between checks. The node waits for another cluster version or a new space, which
-// cause no signal, or for the other nodes to get the same setting.
+// offerPoll is the delay between checks. The node waits for a new space, which causes no signal, or for the
+// other nodes to get the same setting.
 var offerPoll = backoff.Policy{First: 10 * time.Millisecond, Longest: time.Second}
 
 // redisOffer asks the directory to store what the cluster lacks of this node's redis_databases. It logs the
@@ -53,7 +52,7 @@ func (o *redisOffer) stored() rediskey.Databases {
 }
 
 func (o *redisOffer) isDue() bool {
-	if o.node.Server.Ready() != nil || o.node.ClusterVersion() < state.LogoutsVersion {
+	if o.node.Server.Ready() != nil {
 		return false
 	}
 	stored := o.stored()

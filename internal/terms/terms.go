@@ -49,7 +49,7 @@ const BlockSize = 1 << BlockShift
 const NameBytesMax = 128
 
 // MinClusterVersion is the cluster version of the previous release. A Set never serves below it.
-const MinClusterVersion = 10
+const MinClusterVersion = 11
 
 // These are the limits of the directory. A bootstrap that exceeded them would never finish.
 const (

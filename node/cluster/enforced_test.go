@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 func TestAChangeOfUsersReturnsOnceEveryNodeEnforcesIt(t *testing.T) {
@@ -83,7 +82,6 @@ func TestALogoutOutlastsARestartAndALoginDoesToo(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	c := start(t, Options{Sets: 2, Stores: 1, Allocs: 1, HTTP: "127.0.0.1:0"})
-	testenv.Eventually(t, time.Minute, "the cluster stores logouts", func() bool { return c.Alloc(0).ClusterVersion() >= state.LogoutsVersion })
 	token := usersOf(t, c.Endpoints().RPC).add(&seqpb.User{Name: "boss", Role: "admin"})
 	first, second := c.allocs[0].httpAddr, c.allocs[1].httpAddr
 	logIn := func() *http.Cookie {

@@ -67,7 +67,7 @@ func checkMayMap(m *state.Meta) error {
 	if m.Closed != "" {
 		return fmt.Errorf("set %s is closed, so its Redis databases may be outdated: open it first", m.Genesis.Set)
 	}
-	return requireUpgraded(m, "the Redis databases")
+	return nil
 }
 
 // redisSettings returns the redis_databases of the nodes of all Sets, or an error if one is unknown.

@@ -75,16 +75,8 @@ func (svc *Service) Logout(ctx context.Context, q *seqpb.LogoutRequest) (rep *se
 		if next.Version == m.Users.Version {
 			return nil, nil
 		}
-		return state.RestoreUsers{Users: next}, requireUpgraded(m, "logouts")
+		return state.RestoreUsers{Users: next}, nil
 	})
-}
-
-// requireUpgraded returns an error while the cluster's version is too low to store logouts and Redis databases.
-func requireUpgraded(m *state.Meta, what string) error {
-	if m.ClusterVersion() < state.LogoutsVersion {
-		return fmt.Errorf("the cluster stores %s once all nodes are upgraded", what)
-	}
-	return nil
 }
 
 // rotationEnd returns the function with which an update ends a token rotation, or nil for any other

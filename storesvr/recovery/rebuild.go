@@ -103,7 +103,7 @@ func (p *Rebuild) advance(st *state.State) error {
 	// The reopenings below need the rules of this release, and no other replica has applied older ones.
 	st.Version = max(st.Version, state.MinVersion)
 	raiseVersionsToClock(&st.Meta, time.Now())
-	if st.Directory != nil && st.ClusterVersion() >= state.LogoutsVersion { // The backup may lack a logout.
+	if st.Directory != nil { // The backup may lack a logout.
 		st.Users = st.Users.WithAllLoggedOut(time.Now())
 	}
 	for _, r := range p.Reopens {

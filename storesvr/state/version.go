@@ -8,7 +8,7 @@ import (
 
 // MaxVersion is the highest cluster version that this binary understands.
 // docs/develop/storage-formats.md describes how to add one.
-const MaxVersion = 11
+const MaxVersion = 12
 
 // MinVersion is the lowest cluster version at which a Set serves.
 const MinVersion = terms.MinClusterVersion
@@ -42,8 +42,6 @@ const (
 	SettleManyVersion = 8
 	// DropSpaceVersion introduced DropSpace.
 	DropSpaceVersion = 9
-	// LogoutsVersion introduced the logouts and the Redis databases in the user list.
-	LogoutsVersion = 11
 )
 
 // The conditions below are all the ways in which the cluster version changes what a command does. Each is
