@@ -157,7 +157,7 @@ func TestIgnoredBootstrapSettingsAreLogged(t *testing.T) {
 func TestFirstSetStartsClosedIfAnyStoreMayHaveLostData(t *testing.T) {
 	for doubting, wantClosed := range map[string]bool{"": false, "n1": true, "n3": true} {
 		simulate(t, 3, func(c *Config) { c.MayHaveLostData = c.ID == doubting }, func(t *testing.T, g *group) {
-			if closed := metaOf(t, g.leader()).Closed; status.AwaitsRestore(closed) != wantClosed {
+			if closed := metaOf(t, g.leader()).Closed; (status.KindOfClosed(closed) == status.ClosedEmpty) != wantClosed {
 				t.Errorf("%q may have lost data, and closed is %q", doubting, closed)
 			}
 		})

@@ -116,19 +116,13 @@ func (s *Set) problems(now time.Time) []Problem {
 }
 
 func (s *inspection) checkData() {
-	if s.Closed != "" {
-		advice, command := "To continue its counters, "+status.RecoverRemedy+"; "+status.CountersAdvice+".", "seqsvr recover --help"
+	if kind := status.KindOfClosed(s.Closed); kind != status.NotClosed {
+		advice, command := "To continue its counters, "+kind.Remedy()+".", "seqsvr recover --help"
 		if s.startCommand("storesvr") == startTier("storesvr") {
 			command = "storesvr recover --help"
 		}
-		if !status.NeedsRestore(s.Closed) {
-			advice += " If no backup is newer than its data, run seqctl reopen."
-		}
-		if status.AwaitsRestore(s.Closed) && s.Directory {
+		if kind == status.ClosedEmpty && s.Directory {
 			advice = "If the nodes only lack their volumes, stop them and mount those; " + status.NewClusterRemedy + ". " + advice
-		}
-		if status.HasStaleRanges(s.Closed) {
-			advice = "Two Sets claim the same keys: " + status.StaleRangesRemedy + "."
 		}
 		s.add(Problem{
 			Kind: SetClosed, Bad: true, Command: command,

@@ -18,15 +18,5 @@ const CountersAdvice = "if your database has the last numbers, --counters contin
 // NewClusterRemedy is the advice for a first Set that was bootstrapped closed, although it is meant to be new.
 const NewClusterRemedy = "only if the cluster has never issued a number, run seqctl reopen --new"
 
-// DescribeClosed rewords the stored reason why a Set is closed, for an operator. FoundClosed names
-// a setting that no longer exists, and cannot be changed. Scripts of the Kubernetes page wait for "waits for a restore".
-func DescribeClosed(reason string) string {
-	if AwaitsRestore(reason) {
-		return "it was bootstrapped without data and waits for a restore, because its stores were started on empty directories " +
-			"without the create command"
-	}
-	return reason
-}
-
 // StaleRangesRemedy is the advice for a Set that is closed with StaleRanges.
 const StaleRangesRemedy = "recover this Set while the others run, as in " + SeveralSetsRunbook

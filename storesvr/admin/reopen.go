@@ -45,7 +45,7 @@ func (svc *Service) openAsNew(ctx context.Context) error {
 	switch m := &first.Meta; {
 	case err != nil:
 		return err
-	case !status.AwaitsRestore(m.Closed) || m.Directory == nil || len(m.Directory.Map.Sets) > 1:
+	case status.KindOfClosed(m.Closed) != status.ClosedEmpty || m.Directory == nil || len(m.Directory.Map.Sets) > 1:
 		return status.Invalidf("set %s is not the only Set of a cluster that has never served, so it cannot start at 1: see seqctl status", svc.cfg.Set)
 	case len(first.Records) > 0:
 		return status.Invalidf("set %s has counters from a restore or an import, so it is not new: pass --margin", svc.cfg.Set)

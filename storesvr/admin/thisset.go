@@ -36,12 +36,12 @@ func (svc *Service) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (r
 	if err := svc.group.Read(func(st *state.State) { closed, most, isFirst = st.Closed, st.LeaseMax, st.Directory != nil }); err != nil {
 		return rep, err
 	}
-	switch {
-	case closed == "":
+	switch kind := status.KindOfClosed(closed); {
+	case kind == status.NotClosed:
 		return rep, status.Invalidf("set %s is open: there is nothing to reopen", svc.cfg.Set)
-	case status.HasStaleRanges(closed):
-		return rep, status.Invalidf("set %s stays closed, because %s: %s", svc.cfg.Set, closed, status.StaleRangesRemedy)
-	case status.AwaitsRestore(closed) && !isFirst:
+	case !kind.OwnsItsKeys():
+		return rep, status.Invalidf("set %s stays closed, because %s: %s", svc.cfg.Set, closed, kind.Remedy())
+	case kind == status.ClosedEmpty && !isFirst:
 		// Its routes have started their versions again in the same cluster, so nodes and clients would ignore them.
 		return rep, status.Invalidf("set %s has lost its data, so it stays closed: %s", svc.cfg.Set, status.RecoverRemedy)
 	case len(q.Details.GetUsers()) > 0: // Opening the Set without those users would turn logins off.

@@ -101,14 +101,7 @@ func (t *term) closed(reason string) error {
 
 // closedText explains why a Set is closed and what the operator should do.
 func closedText(reason string) string {
-	advice := status.RecoverRemedy + "; " + status.CountersAdvice
-	if !status.NeedsRestore(reason) { // Otherwise the Set has no data, or a newer backup exists.
-		advice += "; if no backup is newer than the stores' data, run seqctl reopen, which advances all counters past what may have been issued"
-	}
-	if status.HasStaleRanges(reason) {
-		advice = status.StaleRangesRemedy
-	}
-	return "the Set is closed: " + status.DescribeClosed(reason) + "; " + advice
+	return "the Set is closed: " + status.DescribeClosed(reason) + "; " + status.KindOfClosed(reason).Remedy()
 }
 
 func staleArena(what string) error {

@@ -173,7 +173,7 @@ func (svc *Service) readCommand(b []byte) (state.Command, *seqpb.Refusal) {
 	}
 	switch c := c.(type) {
 	case state.Close:
-		if status.HasStaleRanges(c.Reason) && svc.HasDirectory() {
+		if status.KindOfClosed(c.Reason) == status.ClosedStaleRanges && svc.HasDirectory() {
 			return c, nil
 		}
 	case state.Freeze, state.Thaw, state.Seal, state.Drop, state.Import, state.Activate, state.Discard, state.EndMove, state.ImportRequests:

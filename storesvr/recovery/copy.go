@@ -99,6 +99,9 @@ func (c *Copy) Dated() bool { return c.wasOpen() && !c.AsOf().IsZero() }
 
 func (c *Copy) wasOpen() bool { return c.Meta.Closed == "" }
 
+// HasServed is false for the copy of a Set that was bootstrapped closed, and has never opened.
+func (c *Copy) HasServed() bool { return status.KindOfClosed(c.Meta.Closed) != status.ClosedEmpty }
+
 // Progress places the copy in the history of its Set.
 func (c *Copy) Progress() status.Progress {
 	g := &c.Meta.Genesis

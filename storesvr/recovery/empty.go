@@ -40,5 +40,5 @@ func (c *Copy) isEmpty() bool { return c.Checksum == emptyChecksum }
 
 // HasBackup reports whether the survey has found a copy from which a Set could be recovered.
 func (s *Survey) HasBackup() bool {
-	return slices.ContainsFunc(s.Copies, func(c *Copy) bool { return c.Err == nil && !status.AwaitsRestore(c.Meta.Closed) })
+	return slices.ContainsFunc(s.Copies, func(c *Copy) bool { return c.Err == nil && c.HasServed() })
 }

@@ -1,10 +1,6 @@
 package recovery
 
-import (
-	"slices"
-
-	"github.com/seqsvr/seqsvr/internal/status"
-)
+import "slices"
 
 // This file finds the targets into which a folder can be restored, for seqctl verify, which has no target.
 
@@ -12,7 +8,7 @@ import (
 // that another has replaced is left out, because its backups belong to the plan of its successor.
 func (s *Survey) ClusterNames() (names []string) {
 	known := lineage(filter(newestFirst(s.Copies), func(c *Copy) bool { return c.Meta != nil }))
-	for _, c := range known.current(filter(known, func(c *Copy) bool { return !status.AwaitsRestore(c.Meta.Closed) })) {
+	for _, c := range known.current(filter(known, (*Copy).HasServed)) {
 		names = append(names, c.Meta.Genesis.Cluster)
 	}
 	slices.Sort(names)

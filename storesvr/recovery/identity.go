@@ -111,7 +111,7 @@ func (p *Plan) identify(all []*Copy) (anchor *Copy, err error) {
 // chooseCluster chooses where the operator has named no file. It refuses to guess.
 func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
 	q := &p.request
-	offered := filter(known, func(c *Copy) bool { return c.Origin != Nearby && !status.AwaitsRestore(c.Meta.Closed) })
+	offered := filter(known, func(c *Copy) bool { return c.Origin != Nearby && c.HasServed() })
 	if len(offered) == 0 {
 		return nil, fmt.Errorf("the folder cannot be restored: %w", errNoBackup)
 	}
@@ -206,7 +206,7 @@ func (p *Plan) concerns(c, anchor *Copy) bool {
 // canBeBase passes over a Set that was bootstrapped empty in a recovery. That Set has started its versions again, and its
 // AllocSvrs know the bootstrap ID of the lost one.
 func (p *Plan) canBeBase(c *Copy) bool {
-	return c.Err == nil && (p.request.Recover == "" || c.Set == p.request.Recover && !status.AwaitsRestore(c.Meta.Closed))
+	return c.Err == nil && (p.request.Recover == "" || c.Set == p.request.Recover && c.HasServed())
 }
 
 // chooseBase takes the settings from the most current copy of the anchor's cluster.

@@ -123,7 +123,7 @@ func (r *Recovery) addOwnData(ctx context.Context, survey *recovery.Survey, q *r
 	}
 	own.Name, own.Origin = dir, recovery.OwnData
 	survey.Copies = append(survey.Copies, own)
-	if status.AwaitsRestore(own.Meta.Closed) {
+	if !own.HasServed() {
 		return errors.New("it was bootstrapped empty")
 	}
 	q.ClusterID = own.ID()
