@@ -191,7 +191,7 @@ func (c *chat) send(ctx context.Context, conv, id string) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if other, ok := c.acknowledged[conv][receipt.Seq]; receipt.Conflict || (ok && other != id) {
+	if other, ok := c.acknowledged[conv][receipt.Seq]; receipt.Err != nil || (ok && other != id) {
 		c.t.Errorf("%s: %s got %+v, and that number belongs to %q", conv, id, receipt, other)
 	}
 	c.acknowledged[conv][receipt.Seq] = id

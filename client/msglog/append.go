@@ -1,7 +1,6 @@
 package msglog
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"database/sql"
@@ -18,14 +17,15 @@ import (
 // Entry is a message to append.
 type Entry struct {
 	Conversation, ID string
-	Body             []byte
+	// Body is stored as empty if it is nil. Only an erasure makes a message's body NULL.
+	Body []byte
 	// Columns has values for Config.Columns, as text that the database converts. An absent column is NULL.
 	Columns map[string]string
 }
 
 // clone is needed because a cancelled call returns while its statements go on, and its caller may then reuse the entry.
 func (e Entry) clone() *Entry {
-	e.Body, e.Columns = bytes.Clone(e.Body), maps.Clone(e.Columns)
+	e.Body, e.Columns = append([]byte{}, e.Body...), maps.Clone(e.Columns)
 	return &e
 }
 
@@ -36,16 +36,13 @@ type Receipt struct {
 	Seq int64
 	// Duplicate reports that a message with this ID was stored already. The first body is kept.
 	Duplicate bool
-	// Conflict reports that the duplicate has a different body; see ErrConflict.
-	Conflict bool
 	// Err is set if the message is not stored, and repeating it cannot help. It matches ErrConflict, or it matches
-	// client.ErrInvalidArgument because the message is invalid, or the table refuses its row but accepts a void.
+	// client.ErrInvalidArgument because the message is invalid, or violates a rule of the table.
 	Err error
 }
 
 // ErrConflict means that the conversation has another message with the same ID, so the call's body is not stored.
-// Repeating the call does not help. A call with an empty body never conflicts, and neither does a stored body that
-// is NULL, as after an erasure.
+// Repeating the call does not help. A message that was erased, by setting its body to NULL, never conflicts.
 //
 // AppendMany and AppendBatch return this error only if all their other messages are stored. The receipts
 // tell which messages conflict.

@@ -69,10 +69,10 @@ func (l *Log) append(ctx context.Context, messages []addressed, with func(*sql.T
 // it promises that all messages without a conflict are stored.
 func (c *call) permanentError(messages []addressed) (conflict error) {
 	for i, r := range c.receipts {
-		switch m := messages[i]; {
-		case r.Conflict && conflict == nil:
+		switch m, conflicts := messages[i], errors.Is(r.Err, ErrConflict); {
+		case conflicts && conflict == nil:
 			conflict = fmt.Errorf("ID %q, number %d of %q: %w", m.ID, r.Seq, m.conversation, r.Err)
-		case r.Conflict, r.Err == nil:
+		case conflicts, r.Err == nil:
 		case len(messages) == 1:
 			return r.Err
 		default:

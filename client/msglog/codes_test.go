@@ -9,7 +9,10 @@ import (
 
 // These types have the shapes of the drivers' errors.
 type (
-	stateError struct{ error }
+	stateError struct {
+		error
+		Routine string
+	}
 	mysqlError struct {
 		error
 		Number   uint16
@@ -25,7 +28,7 @@ func (e stateError) SQLState() string { return e.Error() }
 
 func TestOnlyTheCodeOfAnErrorCounts(t *testing.T) {
 	misleading := errors.New("Error 1205 (HY000): lock timeout, database is locked")
-	state := func(s string) error { return stateError{errors.New(s)} }
+	state := func(s string) error { return stateError{error: errors.New(s)} }
 	mysql := func(number uint16, s string) error { return &mysqlError{misleading, number, [5]byte([]byte(s))} }
 	for _, c := range []struct {
 		err               error
@@ -54,6 +57,27 @@ func TestOnlyTheCodeOfAnErrorCounts(t *testing.T) {
 		err := fmt.Errorf("wrapped: %w", c.err)
 		if isLocked(err) != c.locked || isTransient(err) != c.transient {
 			t.Errorf("%#v: locked %t, transient %t", c.err, isLocked(err), isTransient(err))
+		}
+	}
+}
+
+func TestOnlyKnownCodesBlameARow(t *testing.T) {
+	state := func(s, routine string) error { return stateError{errors.New(s), routine} }
+	mysql := func(number uint16, s string) error { return &mysqlError{io.EOF, number, [5]byte([]byte(s))} }
+	for want, errs := range map[bool][]error{
+		true: {
+			state("22P02", ""), state("23514", "ExecConstraints"), state("54000", ""), state("P0004", ""), state("U0001", "exec_stmt_raise"),
+			state("42501", "ExecWithCheckOptions"), mysql(3819, "HY000"), mysql(1644, "U0001"), mysql(30001, "45000"), sqliteFieldError{io.EOF, 19},
+		},
+		false: {
+			state("42P01", ""), state("42501", "aclcheck_error"), state("23514", "ExecFindPartition"), state("2200H", ""), state("XX000", ""),
+			state("53100", "exec_stmt_raise"), mysql(3, "HY000"), mysql(1026, "HY000"), mysql(1526, "HY000"), mysql(20, "HY000"), sqliteFieldError{io.EOF, 13}, io.EOF,
+		},
+	} {
+		for _, err := range errs {
+			if blamesRow(refusal{err}) != want {
+				t.Errorf("%#v: want %t", err, want)
+			}
 		}
 	}
 }

@@ -33,7 +33,7 @@ func TestSharedBodiesAndColumnsPassThroughPgBouncer(t *testing.T) {
 	servers.PostgreSQL(t, "postgres", "fsync=off", "listen_addresses=127.0.0.1")
 	source := "postgres://test@127.0.0.1:" + servers.PgBouncer(t, "postgres", port) + "/postgres?sslmode=disable&binary_parameters=yes"
 	pooled := logtest.Database{Dialect: msglog.PostgreSQL, Driver: "postgres", Source: source}
-	log, err := msglog.New(nil, msglog.Config{Dialect: msglog.PostgreSQL})
+	log, err := msglog.New(nil, msglog.Config{Dialect: msglog.PostgreSQL, Table: "messages"})
 	must(t, err)
 	_, err = pooled.Open(t).Exec(log.Schema())
 	must(t, err)
@@ -58,7 +58,7 @@ func TestSchemaIsThatOfRelease040(t *testing.T) {
   PRIMARY KEY (conversation, seq),
   UNIQUE (conversation, message_id)
 )`
-	log, err := msglog.New(nil, msglog.Config{Dialect: msglog.PostgreSQL})
+	log, err := msglog.New(nil, msglog.Config{Dialect: msglog.PostgreSQL, Table: "messages"})
 	testenv.Must(t, err)
 	if got := log.Schema(); got != want {
 		t.Errorf("got %s", got)
@@ -67,29 +67,18 @@ func TestSchemaIsThatOfRelease040(t *testing.T) {
 
 func TestUnreachableDatabaseIsNotBlamedOnTheTable(t *testing.T) {
 	db := logtest.Database{Driver: "postgres", Source: "postgres://test@" + testenv.FreeAddr(t) + "/postgres?sslmode=disable"}.Open(t)
-	log, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL})
+	log, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Table: "messages"})
 	must(t, err)
 	if _, err := log.Tail(t.Context(), "room", 1); err == nil || !strings.Contains(err.Error(), "connecting to the database") || strings.Contains(err.Error(), "table") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestOnlyTheSpaceChatHasADefaultTable(t *testing.T) {
-	for _, c := range []struct{ space, table, want string }{
-		{"chat", "", "EXISTS messages ("},
-		{"", "", "EXISTS messages ("},
-		{"uid", "inboxes", "EXISTS inboxes ("},
-		{"conv", "messages", "EXISTS messages ("},
-		{"uid", "", "set Config.Table"},
-		{"conv", "", "set Config.Table"},
-	} {
-		log, err := msglog.New(nil, msglog.Config{Dialect: msglog.PostgreSQL, Space: c.space, Table: c.table})
-		got := fmt.Sprint(err)
-		if err == nil {
-			got = log.Schema()
-		}
-		if !strings.Contains(got, c.want) {
-			t.Errorf("%+v: got %s", c, got)
+func TestNoSpaceHasADefaultTable(t *testing.T) {
+	for _, space := range []string{"", "chat", "uid"} {
+		_, err := msglog.New(nil, msglog.Config{Dialect: msglog.PostgreSQL, Space: space})
+		if got := fmt.Sprint(err); !strings.Contains(got, "set Config.Table") || !strings.Contains(got, `set it to "messages"`) {
+			t.Errorf("the space %q: got %s", space, got)
 		}
 	}
 }

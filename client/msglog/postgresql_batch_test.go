@@ -202,7 +202,7 @@ func (r sqlRoom) changes() {
 	r.sees("read($1, 2, 3)", "[3 4 5] 5")
 	r.yields("(SELECT sender FROM msglog_read($1, 2, 2) page, msglog_row($1, page.seq))", "(ann) (bo)", r.Name())
 
-	log, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Visible: "target IS NULL"})
+	log, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Visible: "target IS NULL", Table: "messages"})
 	must(r, err)
 	rowsRead := func() (rows int) {
 		r.exec("SELECT pg_stat_force_next_flush()")

@@ -55,6 +55,12 @@ func (r sqlRoom) refusedRows() {
 
 	r.exec("UPDATE messages SET body = NULL WHERE message_id = 'old'")
 	r.yields("msglog_append('a', 4, 'old', 'text')", "(duplicate,1)")
+
+	// An absent body is not an erased one.
+	r.exec("SELECT msglog_append('x', 1, 'm', NULL), msglog_append_many('{y}', '{1}', 'm', NULL), msglog_append_batch('{z}', '{1}', '{m}', '{NULL}')")
+	r.yields("msglog_append_many('{x,y,z}', '{2,2,2}', 'm', 'text')", "(x,conflict,1) (y,conflict,1) (z,conflict,1)")
+	r.yields("msglog_append_many('{x,y,z}', '{3,3,3}', 'm', NULL)", "(x,duplicate,1) (y,duplicate,1) (z,duplicate,1)")
+	r.yields("msglog_append_batch('{w,w}', '{1,2}', '{m,m}', '{text,NULL}')", "(w,stored,1) (w,conflict,1)")
 }
 
 // The room "gone" has lost its parent row, and the writer of number 1 has died in each room.

@@ -9,8 +9,9 @@ import (
 	"reflect"
 )
 
-// This file decides who is at fault if the database refuses a row. The message is at fault exactly if the table accepts
-// a void in its place. Otherwise the application must keep the message until the table is repaired.
+// This file decides who is at fault if the database refuses a row. The message is at fault only if the error's code says so,
+// and the table accepts a void in its place. Otherwise the application must keep the message until the table is repaired.
+// Neither test is enough: a wrong constraint refuses voids too, and a void does not reach all the code that a message does.
 
 // refusal is an error of an insert or of its commit, and is not transient.
 type refusal struct{ error }
@@ -41,10 +42,16 @@ func blameVoids(err error) error {
 
 // isRefused reports whether a run's transaction may have failed because of one of its messages.
 func (d *delivery) isRefused(ctx context.Context, r *run, err error) bool {
-	if _, ok := errors.AsType[refusal](err); ok || d.cfg.Dialect != MySQL || isLocked(err) || r.bytes <= sharedBytesMax {
-		return ok
+	_, ok := errors.AsType[refusal](err)
+	return ok || !isLocked(err) && d.exceedsPacket(ctx, r)
+}
+
+// exceedsPacket reports whether a run's next statement is too large for MySQL. The server answers such a statement
+// by closing the connection, so only its limit can tell.
+func (d *delivery) exceedsPacket(ctx context.Context, r *run) bool {
+	if d.cfg.Dialect != MySQL || r.bytes <= sharedBytesMax {
+		return false
 	}
-	// MySQL answers a statement that is too large by closing the connection, so only its limit can tell.
 	const rowOverhead = 1024
 	var limit, size int
 	for _, i := range r.next() {
@@ -70,6 +77,9 @@ func (d *delivery) narrow(ctx context.Context, r *run, refused error) error {
 			r.suspect, r.why, err = m.Entry, refused, nil
 		}
 		return err
+	}
+	if !blamesRow(refused) && !errors.Is(refused, errSkipped) && !d.exceedsPacket(ctx, r) {
+		return refused
 	}
 	// A duplicate key that changes with each attempt comes from a sequence that is behind the table. The voids were only lucky.
 	if codeOf(refused).state == "23505" && !reflect.DeepEqual(refused, r.why) {

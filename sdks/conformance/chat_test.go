@@ -64,8 +64,8 @@ func TestChat(t *testing.T) {
 		testGateway(&chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: "uid", room: "1"})
 	})
 	for _, language := range languages() {
-		t.Run("OtherSpaceNeedsATable/"+language, func(t *testing.T) {
-			args := append(chatProgram(language), "send", "uid", "1001")
+		t.Run("NeedsATable/"+language, func(t *testing.T) {
+			args := append(chatProgram(language), "send", "chat", "lobby")
 			cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 			cmd.Env = append(os.Environ(), "PYTHONPATH=../python/src")
 			if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "set MSGLOG_SCHEMA") {
@@ -200,12 +200,9 @@ func (r *chat) startIn(language, command string, rooms []string) *chatter {
 	_, port, _ := net.SplitHostPort(p.relay.addr)
 	cmd := exec.Command(args[0], slices.Concat(args[1:], []string{command, r.space}, rooms)...)
 	cmd.Env = slices.Concat(os.Environ(), r.cluster.appEnv(), []string{
-		"SEQ_SERVER=" + strings.Join(r.cluster.addrs(), ","), "PYTHONPATH=../python/src",
+		"SEQ_SERVER=" + strings.Join(r.cluster.addrs(), ","), "PYTHONPATH=../python/src", "MSGLOG_SCHEMA=public",
 		"PGHOST=127.0.0.1", "PGPORT=" + port, "PGUSER=test", "PGDATABASE=postgres", "JDBC_URL=jdbc:postgresql://" + p.relay.addr + "/postgres?user=test",
 	})
-	if r.space != exact {
-		cmd.Env = append(cmd.Env, "MSGLOG_SCHEMA=public")
-	}
 	cmd.Stdout = child.Lines(func(line string) {
 		p.mu.Lock()
 		defer p.mu.Unlock()

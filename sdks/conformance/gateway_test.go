@@ -191,7 +191,7 @@ type followFunc func(ctx context.Context, room string, cursor, issued int64, rep
 
 func startGateway(r *chat) *gateway {
 	g, ctx := &gateway{chat: r}, r.t.Context()
-	log, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL})
+	log, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Table: "messages"})
 	must(r.t, err)
 	var running sync.WaitGroup
 	r.t.Cleanup(running.Wait)

@@ -46,7 +46,7 @@ func (m *member) exec(statements ...string) {
 }
 
 func (m *member) log(db *sql.DB) *msglog.Log {
-	log, err := msglog.New(db, msglog.Config{Dialect: msglog.MySQL})
+	log, err := msglog.New(db, msglog.Config{Dialect: msglog.MySQL, Table: "messages"})
 	must(m, err)
 	return log
 }
@@ -211,7 +211,7 @@ func TestSQLiteNeedsAJournalUnlessItIsInMemory(t *testing.T) {
 	} {
 		db := database{Driver: "sqlite", Source: source}.Open(t)
 		db.SetMaxOpenConns(1)
-		log, err := msglog.New(db, msglog.Config{Dialect: msglog.SQLite})
+		log, err := msglog.New(db, msglog.Config{Dialect: msglog.SQLite, Table: "messages"})
 		must(t, err)
 		logtest.Exec(t, db, log.Schema())
 		if _, err := log.Read(t.Context(), "room", 0, 1); (err == nil) != (refusal == "") || !strings.Contains(fmt.Sprint(err), refusal) {

@@ -40,7 +40,7 @@ type device struct {
 func (c *chat) start() {
 	var err error
 	c.numbers = c.dialAsApp("10.0.0.1:7100")
-	c.log, err = msglog.New(c.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: c.numbers, Space: "chat"})
+	c.log, err = msglog.New(c.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: c.numbers, Space: "chat", Table: "messages"})
 	c.must(err)
 	_, err = c.db.Exec(c.log.Schema())
 	c.must(err)

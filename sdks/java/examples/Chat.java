@@ -30,8 +30,7 @@ import java.util.stream.LongStream;
  * Chat.java follow SPACE ROOM...  prints the rooms' messages
  * </pre>
  *
- * <p>Each space needs its own table. Unless SPACE is chat, set MSGLOG_SCHEMA to the schema that has its table and
- * functions.
+ * <p>Each space needs its own table. Set MSGLOG_SCHEMA to the schema that has its table and functions.
  */
 public class Chat {
     private static final int TICK_MILLIS = 50;
@@ -41,7 +40,7 @@ public class Chat {
 
     /** Prepares a call of one of the log's functions, with four arguments. */
     static PreparedStatement prepare(Connection db, String function) throws Exception {
-        String schema = SCHEMA.isEmpty() ? "" : '"' + SCHEMA.replace("\"", "\"\"") + "\".";
+        String schema = '"' + SCHEMA.replace("\"", "\"\"") + "\".";
         return db.prepareStatement("SELECT * FROM " + schema + function + "(?, ?, ?, ?)");
     }
 
@@ -195,9 +194,9 @@ public class Chat {
             System.err.println("usage: Chat.java send|follow SPACE ROOM..., or Chat.java load SPACE ROOM");
             System.exit(1);
         }
-        if (SCHEMA.isEmpty() && !args[1].equals("chat")) {
-            System.err.println("only the space chat has a default table: set MSGLOG_SCHEMA to a schema that only "
-                    + args[1] + " uses");
+        if (SCHEMA.isEmpty()) {
+            System.err.println("set MSGLOG_SCHEMA to a schema that only " + args[1]
+                    + " uses; to keep an earlier default table, set it to public");
             System.exit(1);
         }
         List<String> rooms = List.of(args).subList(2, args.length);

@@ -4,7 +4,7 @@
 //   chat.mjs load SPACE ROOM       stores all those lines in one room, in order and in batches
 //   chat.mjs follow SPACE ROOM...  prints the rooms' messages
 //
-// Each space needs its own table. Unless SPACE is chat, set MSGLOG_SCHEMA to the schema that has its table and functions.
+// Each space needs its own table. Set MSGLOG_SCHEMA to the schema that has its table and functions.
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
@@ -20,11 +20,11 @@ if (command === "load" ? rooms.length !== 1 : rooms.length === 0 || (command !==
   process.exit(1);
 }
 const schemaName = process.env.MSGLOG_SCHEMA;
-if (!schemaName && spaceName !== "chat") {
-  console.error(`only the space chat has a default table: set MSGLOG_SCHEMA to a schema that only ${spaceName} uses`);
+if (!schemaName) {
+  console.error(`set MSGLOG_SCHEMA to a schema that only ${spaceName} uses; to keep an earlier default table, set it to public`);
   process.exit(1);
 }
-const schema = schemaName ? `${pg.escapeIdentifier(schemaName)}.` : "";
+const schema = pg.escapeIdentifier(schemaName);
 const db = new pg.Pool({ allowExitOnIdle: true }); // reads the PG* variables
 db.on("connect", (connection) => connection.on("notice", (warning) => console.error(warning.message))); // It names a room that is stuck.
 const space = new Client().space(spaceName); // reads the SEQ_* variables
@@ -51,7 +51,7 @@ async function send(to, id, text) {
       numbers.set(result.key, result.first);
     }
     const values = [[...numbers.keys()], [...numbers.values()], id, Buffer.from(text)];
-    const { rows } = await db.query(`SELECT * FROM ${schema}msglog_append_many($1, $2, $3, $4)`, values);
+    const { rows } = await db.query(`SELECT * FROM ${schema}.msglog_append_many($1, $2, $3, $4)`, values);
     unnumbered = [];
     for (const { room, outcome, stored_seq } of rows) {
       if (outcome === "conflict") throw new Error(`another message has the ID ${id}`);
@@ -81,7 +81,7 @@ async function sendBatch(room, messages) {
     // A message's ID must not be the request ID of a range.
     first ||= (await space.alloc(room, { count: ids.length })).first;
     const values = [ids.map(() => room), ids.map((_, i) => first + BigInt(i)), ids, bodies];
-    const { rows } = await db.query(`SELECT * FROM ${schema}msglog_append_batch($1, $2, $3, $4)`, values);
+    const { rows } = await db.query(`SELECT * FROM ${schema}.msglog_append_batch($1, $2, $3, $4)`, values);
     const outcomes = rows.map((row) => row.outcome);
     if (outcomes.includes("taken")) first = 0n;
     else if (outcomes.includes("wait")) await sleep(tickMs);
@@ -114,7 +114,7 @@ async function follow() {
 
   /** @param {{room: string, number: bigint, time: number}[]} due */
   async function read(due) {
-    const { rows } = await db.query(`SELECT * FROM ${schema}msglog_follow_many($1, $2, $3, $4)`, [
+    const { rows } = await db.query(`SELECT * FROM ${schema}.msglog_follow_many($1, $2, $3, $4)`, [
       due.map((report) => report.room),
       due.map((report) => cursors.get(report.room)),
       due.map((report) => report.number),

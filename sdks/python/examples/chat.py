@@ -4,7 +4,7 @@ Usage: chat.py send SPACE ROOM...    stores each line "ID TEXT" of its input in 
        chat.py load SPACE ROOM       stores all those lines in one room, in order and in batches
        chat.py follow SPACE ROOM...  prints the rooms' messages
 
-Each space needs its own table. Unless SPACE is chat, set MSGLOG_SCHEMA to the schema that has its table and functions.
+Each space needs its own table. Set MSGLOG_SCHEMA to the schema that has its table and functions.
 """
 
 import asyncio
@@ -27,9 +27,8 @@ BATCH = 500
 
 
 def in_schema(query: LiteralString) -> sql.Composed:
-    """Replaces {} with the schema of the functions, or with nothing for the default table."""
-    schema = os.environ.get("MSGLOG_SCHEMA")
-    return sql.SQL(query).format(sql.Identifier(schema) + sql.SQL(".") if schema else sql.SQL(""))
+    """Replaces {} with the schema of the functions."""
+    return sql.SQL(query).format(sql.Identifier(os.environ["MSGLOG_SCHEMA"]))
 
 
 def send(db: psycopg.Connection, space: seqsvr.Space, rooms: list[str], message_id: str, text: str) -> list[int]:
@@ -41,7 +40,7 @@ def send(db: psycopg.Connection, space: seqsvr.Space, rooms: list[str], message_
     for _ in range(1000):
         values = (list(numbers), list(numbers.values()), message_id, text.encode())
         taken = []
-        for room, outcome, seq in db.execute(in_schema("SELECT * FROM {}msglog_append_many(%s, %s::bigint[], %s, %s)"), values):
+        for room, outcome, seq in db.execute(in_schema("SELECT * FROM {}.msglog_append_many(%s, %s::bigint[], %s, %s)"), values):
             if outcome in ("stored", "duplicate"):
                 stored[room] = seq
                 del numbers[room]
@@ -63,7 +62,7 @@ def send_batch(db: psycopg.Connection, space: seqsvr.Space, room: str, ids: list
         # A message's ID must not be the request ID of a range.
         first = first or space.alloc(room, len(ids)).first
         values = ([room] * len(ids), list(range(first, first + len(ids))), ids, [text.encode() for text in texts])
-        rows = db.execute(in_schema("SELECT outcome, stored_seq FROM {}msglog_append_batch(%s, %s::bigint[], %s, %s)"), values).fetchall()
+        rows = db.execute(in_schema("SELECT outcome, stored_seq FROM {}.msglog_append_batch(%s, %s::bigint[], %s, %s)"), values).fetchall()
         outcomes = [outcome for outcome, _ in rows]
         if "taken" in outcomes:
             first = 0
@@ -121,7 +120,7 @@ async def follow(db: psycopg.AsyncConnection, space: seqsvr.AsyncSpace, rooms: l
     async def read(due: dict[str, Report]) -> None:
         waited = [(time.monotonic() - report.time) * 1000 for report in due.values()]
         values = (list(due), [cursors[room] for room in due], [report.number for report in due.values()], waited)
-        query = in_schema("SELECT room, next_cursor, waiting, seq, body FROM {}msglog_follow_many(%s, %s::bigint[], %s::bigint[], %s)")
+        query = in_schema("SELECT room, next_cursor, waiting, seq, body FROM {}.msglog_follow_many(%s, %s::bigint[], %s::bigint[], %s)")
         for room, cursor, waiting, seq, body in await (await db.execute(query, values)).fetchall():
             if seq is not None:  # A real gateway queues it for the device, and drops a device that is too slow.
                 print(room, seq, (body or b"").decode(errors="replace"), flush=True)
@@ -158,8 +157,8 @@ if __name__ == "__main__":
     # psycopg answers Ctrl-C by cancelling its call. A commit would then stop waiting for the standby, and show its rows.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     match sys.argv[1:]:
-        case [_, space, *_] if space != "chat" and not os.environ.get("MSGLOG_SCHEMA"):
-            sys.exit(f"only the space chat has a default table: set MSGLOG_SCHEMA to a schema that only {space} uses")
+        case [_, space, *_] if not os.environ.get("MSGLOG_SCHEMA"):
+            sys.exit(f"set MSGLOG_SCHEMA to a schema that only {space} uses; to keep an earlier default table, set it to public")
         case ["send", space, room, *more]:
             run_sender(space, [room, *more])
         case ["load", space, room]:

@@ -6,7 +6,6 @@
 package changes
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
@@ -27,6 +26,9 @@ const (
 // visible holds for a message that is not deleted.
 const visible = "target IS NULL AND body IS NOT NULL"
 
+// deletable holds for messages and reactions.
+const deletable = "(kind IS NULL OR kind = '" + reaction + "')"
+
 // ErrGone means that the sender has no such message, or that it is deleted.
 var ErrGone = errors.New("the sender has no such message")
 
@@ -44,7 +46,7 @@ func NewServer(db *sql.DB, cfg msglog.Config) (*Server, error) {
 	cfg.Columns = []string{"sender", "kind", "target", "version"}
 	cfg.Visible = visible
 	log, err := msglog.New(db, cfg)
-	return &Server{log, db, cfg.Dialect, cmp.Or(cfg.Table, "messages")}, err
+	return &Server{log, db, cfg.Dialect, cfg.Table}, err
 }
 
 // Migrate creates the table. The indexes keep a room's many reactions out of the way of its messages.
@@ -92,10 +94,10 @@ func (s *Server) store(ctx context.Context, e msglog.Entry) (int64, error) {
 }
 
 // checkRetry returns ErrConflict unless a duplicate repeats the stored row. The log cannot tell, because it compares only
-// bodies: a deletion has none, and an edit may have replaced the stored one. An erased row has no sender left to compare.
+// bodies: all deletions have the same, and an edit may have replaced the stored one. An erased row has no sender left to compare.
 func (s *Server) checkRetry(ctx context.Context, room string, r msglog.Receipt, columns map[string]string) error {
 	query := "SELECT 1 FROM $T WHERE conversation = ? AND seq = ? AND (sender = ? OR sender IS NULL) AND COALESCE(kind, '') = ? AND COALESCE(target, 0) = ?"
-	if r.Conflict {
+	if errors.Is(r.Err, msglog.ErrConflict) {
 		query += " AND (body IS NULL OR version IS NOT NULL)"
 	}
 	target := number(msglog.Message{Columns: columns}, "target")
@@ -153,7 +155,7 @@ func (s *Server) beginChange(ctx context.Context, tx *sql.Tx, room string, seq i
 	if kind == edit {
 		query += " AND kind IS NULL"
 	} else {
-		query += " AND (kind IS NULL OR kind = '" + reaction + "')"
+		query += " AND " + deletable
 	}
 	if s.dialect != msglog.SQLite { // There, the transaction has the only write lock already.
 		query += " FOR UPDATE"
@@ -195,11 +197,11 @@ func (s *Server) Reactions(ctx context.Context, room string, page msglog.Page) (
 // Erase removes what a user has written in a room, and then the user's name. Each removal is a deletion, so that
 // devices remove their copies too. Stop the user's writes first. After an error, call it again.
 func (s *Server) Erase(ctx context.Context, room, user string) error {
-	const next = "SELECT seq FROM $T WHERE conversation = ? AND seq > ? AND sender = ? AND body IS NOT NULL ORDER BY seq LIMIT 1"
+	const next = "SELECT seq FROM $T WHERE conversation = ? AND seq > ? AND sender = ? AND body IS NOT NULL AND " + deletable + " ORDER BY seq LIMIT 1"
 	for seq := int64(0); ; {
 		err := s.db.QueryRowContext(ctx, s.sql(next), room, seq, user).Scan(&seq)
 		if errors.Is(err, sql.ErrNoRows) {
-			// Only the edits of purged messages still have bodies.
+			// Only the edits of purged messages still have texts.
 			_, err = s.db.ExecContext(ctx, s.sql("UPDATE $T SET sender = NULL, body = NULL WHERE conversation = ? AND sender = ?"), room, user)
 			return err
 		}

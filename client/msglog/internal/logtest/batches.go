@@ -222,7 +222,7 @@ func (b *batches) startQuiet(n int) (calls []*call) {
 func (b *batches) returns(c *call, want msglog.Receipt) {
 	b.Helper()
 	<-c.done
-	if (c.err != nil) != want.Conflict || errors.Is(c.err, msglog.ErrConflict) != want.Conflict || c.receipt != want {
+	if !errors.Is(c.err, want.Err) || c.receipt != want {
 		b.Fatalf("%s in %s: got %+v, %v; want %+v", c.id, c.room, c.receipt, c.err, want)
 	}
 }

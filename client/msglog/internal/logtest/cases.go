@@ -182,7 +182,7 @@ var cases = map[string]func(room){
 	"a retry with a forgotten request ID is one message": func(r room) {
 		r.append("a", 1, 1)
 		for _, n := range []int64{1, 2, 5000} {
-			if got, err := r.log(n).Append(r.Context(), r.Name(), "a", nil); err != nil || got != (msglog.Receipt{Seq: 1, Duplicate: true}) {
+			if got, err := r.log(n).Append(r.Context(), r.Name(), "a", []byte("a\x00\xff")); err != nil || got != (msglog.Receipt{Seq: 1, Duplicate: true}) {
 				r.Fatalf("number %d: got %+v, %v", n, got, err)
 			}
 		}
@@ -267,9 +267,9 @@ var cases = map[string]func(room){
 	},
 	"a repeated ID with another body is reported": func(r room) {
 		r.append("a", 1, 1)
-		for body, conflict := range map[string]bool{"a\x00\xff": false, "A\x00\xff": true, "a\x00\xfe": true, "a\x00\xff ": true, "a": true} {
+		for body, conflict := range map[string]bool{"a\x00\xff": false, "A\x00\xff": true, "a\x00\xfe": true, "a\x00\xff ": true, "a": true, "": true} {
 			got, err := r.log(1).Append(r.Context(), r.Name(), "a", []byte(body))
-			want := msglog.Receipt{Seq: 1, Duplicate: true, Conflict: conflict}
+			want := msglog.Receipt{Seq: 1, Duplicate: true}
 			if conflict {
 				want.Err = msglog.ErrConflict
 			}
@@ -392,10 +392,10 @@ var cases = map[string]func(room){
 		if _, err := r.log(2).Append(r.Context(), r.Name(), "b", nil); err == nil || !strings.Contains(err.Error(), "absent") {
 			r.Errorf("without a table: got %v", err)
 		}
-		if _, err := msglog.New(r.db, msglog.Config{Dialect: r.cfg.Dialect, Numbers: &script{}}); err == nil || !strings.Contains(err.Error(), "Config.Space") {
+		if _, err := msglog.New(r.db, msglog.Config{Dialect: r.cfg.Dialect, Numbers: &script{}, Table: "messages"}); err == nil || !strings.Contains(err.Error(), "Config.Space") {
 			r.Errorf("without a space: got %v", err)
 		}
-		reader, err := msglog.New(r.db, msglog.Config{Dialect: r.cfg.Dialect})
+		reader, err := msglog.New(r.db, msglog.Config{Dialect: r.cfg.Dialect, Table: "messages"})
 		must(r, err)
 		if _, err := reader.NewGateway(r.Context(), nil, nil); err == nil || !strings.Contains(err.Error(), "Config.Space") {
 			r.Errorf("a gateway without a space: got %v", err)

@@ -142,11 +142,11 @@ func (d Database) OwnColumns(t *testing.T) {
 		}
 	}
 	for _, columns := range [][]string{{"a b"}, {"seq"}, {"a", "A"}, {"column2"}} {
-		if _, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Columns: columns}); err == nil {
+		if _, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Columns: columns, Table: "messages"}); err == nil {
 			t.Errorf("the columns %q were accepted", columns)
 		}
 	}
-	if _, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Visible: "target = ?"}); err == nil {
+	if _, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Visible: "target = ?", Table: "messages"}); err == nil {
 		t.Error("a condition with a placeholder was accepted")
 	}
 	cfg.Columns = []string{"absent"}

@@ -67,7 +67,7 @@ func (d Database) fanOutStates(t *testing.T) {
 	cluster.Fail(key("refused"), client.KindExhausted)
 
 	inboxes := []string{"voided", "sent", "differs", "skipped", "imported", "refused", "nouveau é"}
-	want := []msglog.Receipt{{Seq: 3}, {Seq: 1, Duplicate: true}, {Seq: 1, Duplicate: true, Conflict: true, Err: msglog.ErrConflict}, {Seq: 1002}, {Seq: 101}, {}, {Seq: 1}}
+	want := []msglog.Receipt{{Seq: 3}, {Seq: 1, Duplicate: true}, {Seq: 1, Duplicate: true, Err: msglog.ErrConflict}, {Seq: 1002}, {Seq: 101}, {}, {Seq: 1}}
 	got, err := log.AppendMany(ctx, inboxes, "m", []byte("body"))
 	if !errors.Is(err, client.ErrExhausted) || errors.Is(err, msglog.ErrConflict) || !slices.Equal(got, want) {
 		t.Fatalf("got %+v, %v; want %+v", got, err, want)

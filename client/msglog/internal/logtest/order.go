@@ -97,7 +97,7 @@ var orderCases = map[string]func(room){
 		entries := r.entries("d d e")
 		entries[1].Body = []byte("other")
 		got, err := r.log(4).AppendBatch(r.Context(), entries)
-		if !errors.Is(err, msglog.ErrConflict) || !slices.Equal(got, []msglog.Receipt{{Seq: 4}, {Seq: 4, Duplicate: true, Conflict: true, Err: msglog.ErrConflict}, {Seq: 5}}) {
+		if !errors.Is(err, msglog.ErrConflict) || !slices.Equal(got, []msglog.Receipt{{Seq: 4}, {Seq: 4, Duplicate: true, Err: msglog.ErrConflict}, {Seq: 5}}) {
 			r.Errorf("got %+v, %v", got, err)
 		}
 	},

@@ -70,6 +70,42 @@ func (s strict) skippedRow() {
 	}
 }
 
+// A trigger copies each message to an outbox, which breaks. Voids do not reach that code.
+func (s strict) brokenOutbox() {
+	breaks := []string{"DROP TABLE outbox", "ALTER TABLE outbox RENAME COLUMN id TO other"}
+	switch s.cfg.Dialect {
+	case msglog.PostgreSQL:
+		breaks = append(breaks, "DROP TABLE outbox; CREATE TABLE outbox (id TEXT) PARTITION BY LIST (id)")
+	case msglog.MySQL:
+		breaks = append(breaks, "ALTER TABLE outbox PARTITION BY LIST COLUMNS (id) (PARTITION one VALUES IN ('other'))")
+	case msglog.SQLite:
+		breaks = breaks[:1] // It renames a column in the triggers too.
+	}
+	defer Exec(s, s.db, "DROP TABLE IF EXISTS outbox")
+	s.trigger("NEW.message_id IS NOT NULL", "INSERT INTO outbox (id) VALUES (NEW.message_id)")
+	for i, statement := range breaks {
+		Exec(s, s.db, "DROP TABLE IF EXISTS outbox", "CREATE TABLE outbox (id VARCHAR(9))", statement)
+		if err := s.appends("open open", entry(fmt.Sprint(i), "1"), entry(fmt.Sprint(i), "2")); !strings.Contains(fmt.Sprint(err), "outbox") && s.cfg.Dialect != msglog.MySQL {
+			s.Errorf("%s: got %v", statement, err)
+		}
+	}
+}
+
+// On PostgreSQL, a policy and a missing right have the same SQLSTATE.
+func (s strict) policyAndRight() {
+	if s.cfg.Dialect != msglog.PostgreSQL {
+		return
+	}
+	owner := s.db
+	Exec(s, owner, "CREATE ROLE limited", "CREATE TABLE outbox (id TEXT)", "GRANT SELECT, INSERT ON messages TO limited",
+		"ALTER TABLE messages ENABLE ROW LEVEL SECURITY", "CREATE POLICY polite ON messages USING (TRUE) WITH CHECK (message_id IS DISTINCT FROM 'rude')")
+	defer Exec(s, owner, "RESET ROLE", "DROP TABLE outbox", "DROP OWNED BY limited", "DROP ROLE limited")
+	s.trigger("NEW.message_id = 'copied'", "INSERT INTO outbox VALUES (NEW.message_id)")
+	owner.SetMaxOpenConns(1)
+	Exec(s, owner, "SET ROLE limited")
+	_ = s.appends("1 rejected open", entry("a", "1"), entry("a", "rude"), entry("b", "copied"))
+}
+
 // A full disk may have room for a void.
 func (s strict) transientError() {
 	full := map[msglog.Dialect]string{msglog.PostgreSQL: "RAISE disk_full", msglog.MySQL: "SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1114"}[s.cfg.Dialect]
@@ -167,7 +203,14 @@ func (s strict) tooLarge() {
 }
 
 func (s strict) erasedMessage() {
-	must(s, s.appends("1 2", entry("a", "erased"), msglog.Entry{Conversation: "a", ID: "empty", Body: []byte{}}))
+	bodiless := func(id string) msglog.Entry { return msglog.Entry{Conversation: "a", ID: id} }
+	must(s, s.appends("1 2 3", entry("a", "erased"), bodiless("empty"), entry("a", "text")))
+	must(s, s.appends("4", bodiless("alone")))
 	Exec(s, s.db, "UPDATE messages SET body = NULL WHERE seq = 1")
-	_ = s.appends("1* conflict", entry("a", "erased"), entry("a", "empty"))
+	_ = s.appends("1* conflict conflict conflict", entry("a", "erased"), entry("a", "empty"), bodiless("text"), entry("a", "alone"))
+	must(s, s.appends("1* 2*", bodiless("erased"), bodiless("empty")))
+	page, err := s.log().Read(s.Context(), "a", 0, 2)
+	if err != nil || page.Messages[0].Body != nil || page.Messages[1].Body == nil {
+		s.Errorf("got %#v, %v", page.Messages, err)
+	}
 }

@@ -54,6 +54,8 @@ func (d Database) rejectedEntries(t *testing.T) {
 		"any error of a trigger":         strict.anyTriggerError,
 		"a trigger skips a row":          strict.skippedRow,
 		"a transient error rejects none": strict.transientError,
+		"a broken outbox rejects none":   strict.brokenOutbox,
+		"a policy is no missing right":   strict.policyAndRight,
 		"a room refuses its voids":       strict.refusedVoid,
 		"a repair rejects none":          strict.repairedTable,
 		"a message is too large":         strict.tooLarge,

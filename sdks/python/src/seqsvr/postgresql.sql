@@ -661,7 +661,7 @@ BEGIN
       covered >= given.number OR in_history AS taken,
       given.number - covered <= 32 OR _msglog_overdue(created_ms) IS NOT FALSE AS passes,
       first_value(given.number) OVER same_id AS first_number,
-      given.content <> '' AND given.content IS DISTINCT FROM first_value(given.content) OVER same_id AS differs_from_first,
+      given.content IS DISTINCT FROM first_value(given.content) OVER same_id AS differs_from_first,
       -- A message must not get a lower number than an earlier one, which another call has stored.
       max(earlier.seq) OVER (PARTITION BY given.name COLLATE "C" ORDER BY given.i) > given.number AS overtakes
     FROM (
@@ -671,7 +671,7 @@ BEGIN
     CROSS JOIN _msglog_cover(given.name, given.number)
     CROSS JOIN _msglog_history(given.name, given.number, (SELECT _msglog_now()))
     LEFT JOIN LATERAL (
-      SELECT seq, wanted <> '' AND body <> wanted AS differs -- An erased body is null, and never differs.
+      SELECT seq, body <> wanted AS differs -- An erased body is null, and never differs.
       FROM (SELECT conversation, seq, message_id, body FROM messages) m, (SELECT CASE WHEN single THEN contents[1] ELSE given.content END) own(wanted)
       WHERE conversation = given.name AND message_id BETWEEN given.id AND given.id ORDER BY message_id LIMIT 1
     ) earlier ON true
@@ -735,6 +735,7 @@ END $$;
 CREATE OR REPLACE FUNCTION msglog_append(room text, number bigint, id text, content bytea, OUT outcome text, OUT stored_seq bigint)
 LANGUAGE plpgsql AS $$
 BEGIN
+  content := coalesce(content, ''); -- Only an erasure makes a body null.
   IF _msglog_valid_append(room, number, id) IS NOT TRUE THEN
     PERFORM _msglog_check_append(ARRAY[room], ARRAY[number], id);
   END IF;
@@ -753,6 +754,7 @@ RETURNS TABLE (room text, outcome text, stored_seq bigint) LANGUAGE plpgsql AS $
 DECLARE
   one_room boolean := cardinality(rooms) = 1 AND cardinality(numbers) = 1 AND _msglog_valid_append(rooms[1], numbers[1], id);
 BEGIN
+  content := coalesce(content, '');
   IF one_room IS NOT TRUE THEN
     PERFORM _msglog_check_append(rooms, numbers, id);
     IF cardinality(rooms) = 0 THEN
@@ -792,7 +794,7 @@ BEGIN
   FROM (SELECT number - lag(number) OVER (PARTITION BY name COLLATE "C" ORDER BY i) FROM unnest(rooms, numbers) WITH ORDINALITY given(name, number, i)) steps(step);
   -- The helpers index these arrays from 1.
   ids := ARRAY(SELECT unnest(ids));
-  contents := ARRAY(SELECT unnest(contents));
+  contents := ARRAY(SELECT coalesce(content, '') FROM unnest(contents) content);
   IF _msglog_write(rooms, numbers, ids, contents) THEN
     RETURN QUERY SELECT name, 'stored', number FROM unnest(rooms, numbers) given(name, number);
   ELSE
