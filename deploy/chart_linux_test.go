@@ -39,13 +39,23 @@ func TestChartRefusesBadValues(t *testing.T) {
 		"insecure=true,extraEnv[0].name=SEQ_STOP_TIMEOUT,extraEnv[0].value=1h": "can take 3605 s",
 		"insecure=true,spaces={chat:exact}":                                    "spaces",
 		"insecure=true,spaces={c:name},config.spaces={c:name}":                 "keep one",
-		"insecure=true,config.found_closed=true":                               "no longer exists",
 		"insecure=true,replica=5":                                              "replica",
 		"insecure=true,config.data=/tmp":                                       "config.data",
 		"tls.secretName=s,serviceMonitor.enabled=true":                         "tokenSecretName",
 	} {
 		if out, err := helmTemplate(values).CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
 			t.Errorf("%s: %v, %.300s; want an error about %s", values, err, out, want)
+		}
+	}
+}
+
+func TestChartIgnoresTheSettingFoundClosed(t *testing.T) {
+	testenv.Slow(t)
+	needChart(t)
+	without := output(t, helmTemplate("insecure=true"))
+	for _, value := range []string{"true", "null"} {
+		if out := output(t, helmTemplate("insecure=true,config.found_closed="+value)); out != without {
+			t.Errorf("found_closed=%s changes the manifests:\n%s", value, out)
 		}
 	}
 }

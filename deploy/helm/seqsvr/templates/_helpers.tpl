@@ -142,13 +142,11 @@ disruption budgets do not apply to it. So refuse an upgrade that could take the 
     {{- if eq .name (print "SEQ_" (upper $key)) }}{{ fail (printf "extraEnv: %s overrides a setting of the chart: see values.yaml" .name) }}{{ end }}
   {{- end }}
 {{- end }}
-{{- if hasKey .Values.config "found_closed" }}
-  {{- fail "the setting found_closed no longer exists: remove it from your values, or pass --set config.found_closed=null" }}
-{{- end }}
 {{- $config := dict "data" "/var/lib/seqsvr/data/node" "backup_dir" "/var/lib/seqsvr/backups/node" "arena_max_mb" (int .Values.arenaMB) "log_format" "json" }}
 {{- $config = merge $config (ternary (dict "insecure" true) (dict "tls_dir" "/etc/seqsvr-tls" "initial_admin" "admin") .Values.insecure) }}
 {{- if not (include "seqsvr.hasSleepAction" .) }}{{ $_ := set $config "stop_linger" (print (include "seqsvr.stopDelay" .) "s") }}{{ end }}
-{{- $given := .Values.config }}
+{{- /* An old release's values may have found_closed, which the server refuses. --reuse-values cannot unset it. */}}
+{{- $given := omit .Values.config "found_closed" }}
 {{- /* 0 asks for the default, and the server's own default could exceed what the limit leaves. */}}
 {{- if has (include "seqsvr.setting" (list $ "store_memory_mb" "")) (list "" "0") }}
   {{- $given = omit $given "store_memory_mb" }}
