@@ -33,7 +33,9 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 		return nil, errors.New(whyUnknown)
 	}
 	if closed {
-		g.Closed = status.FoundClosed
+		// A first Set that may only lack its volumes must not pass for the real cluster. Clients and other
+		// Sets would take its routes and its users.
+		g.Closed, g.ClusterID = status.FoundClosed, ""
 	}
 	if len(cfg.Directory) == 0 {
 		todo = NewClusterCommands(g, cfg.InitialAdmin)

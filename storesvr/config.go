@@ -50,8 +50,8 @@ type Config struct {
 	// the node belongs to.
 	ID, Cluster, Set string
 	// ClusterID is the ID with which the first leader bootstraps the cluster; a random ID is used
-	// if it is empty. If it is set on a node of an existing cluster, it must match that cluster's
-	// ID.
+	// if it is empty, or if the Set starts closed. A node of an existing cluster only warns if it differs, because a recovery
+	// brings the ID of its backup to nodes whose settings may be new.
 	ClusterID string
 	// RPCAddr, RaftAddr and HTTPAddr are how others reach the node.
 	RPCAddr, RaftAddr, HTTPAddr string
@@ -232,7 +232,7 @@ func (c *Config) CheckLimits() (problems []*ConfigError) {
 
 func (c *Config) raftNode(changed *notify.Signal) raftnode.Config {
 	return raftnode.Config{
-		ID: c.ID, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
+		ID: c.ID, Cluster: c.Cluster, Set: c.Set,
 		Peers: c.Peers, Bootstrap: c.Bootstrap, PeersAreAll: c.PeersAreAll, Timeout: c.RaftTimeout,
 		SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, SnapshotInterval: c.SnapshotInterval, RequestsMax: uint64(c.RequestIDs),
 		Changed: changed, Logger: c.Logger, Bugs: c.Bugs,

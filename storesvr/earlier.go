@@ -79,7 +79,8 @@ func (n *Node) warnOfIgnoredSettings() {
 		n.log.Warn("initial_admin applies only at bootstrap, and this cluster has no such user: add it with seqctl user add NAME --role admin, or remove the setting",
 			zap.String("initial_admin", cfg.InitialAdmin), zap.Bool("authentication", len(m.Users.List) > 0))
 	}
-	if cfg.ClusterID != "" && cfg.ClusterID != m.Genesis.ClusterID {
+	// An empty Set that is closed has a passing ID, and its recovery needs the setting.
+	if cfg.ClusterID != "" && m.Closed == "" && cfg.ClusterID != m.Genesis.ClusterID {
 		n.log.Warn("cluster_id applies only at bootstrap, and this cluster has another: correct or remove the setting",
 			zap.String("cluster_id", cfg.ClusterID), zap.String("id", m.Genesis.ClusterID))
 	}

@@ -156,7 +156,10 @@ func TestIgnoredBootstrapSettingsAreLogged(t *testing.T) {
 
 func TestFirstSetStartsClosedIfAnyStoreMayHaveLostData(t *testing.T) {
 	for doubting, wantClosed := range map[string]bool{"": false, "n1": true, "n3": true} {
-		simulate(t, 3, func(c *Config) { c.MayHaveLostData = c.ID == doubting }, func(t *testing.T, g *group) {
+		simulate(t, 3, func(c *Config) { c.MayHaveLostData, c.ClusterID = c.ID == doubting, "chosen" }, func(t *testing.T, g *group) {
+			if id := metaOf(t, g.leader()).Genesis.ClusterID; (id == "chosen") == wantClosed {
+				t.Errorf("%q may have lost data, and the cluster has the ID %s", doubting, id)
+			}
 			if closed := metaOf(t, g.leader()).Closed; (status.KindOfClosed(closed) == status.ClosedEmpty) != wantClosed {
 				t.Errorf("%q may have lost data, and closed is %q", doubting, closed)
 			}

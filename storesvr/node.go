@@ -92,7 +92,7 @@ func Start(cfg Config, st durable.Storage, tr logwriter.Network) (*Node, error) 
 		return nil, errors.Join(fmt.Errorf("storesvr: %w", err), group.Close(context.Background(), false))
 	}
 	n.moves = moves.New(n.ctx, moves.Config{
-		Node: own, ClusterID: cfg.ClusterID, Directory: cfg.Directory, FreezeTimeout: cfg.FreezeTimeout, PartKeys: cfg.PartKeys,
+		Node: own, Directory: cfg.Directory, FreezeTimeout: cfg.FreezeTimeout, PartKeys: cfg.PartKeys,
 		Dial: cfg.DialSets, Free: st.Free, Clock: cfg.Clock, AtStep: cfg.atStep,
 	}, group, n.leader)
 	n.census = newCensus(group, n.leader.Counts().Ops.Load)

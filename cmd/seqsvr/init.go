@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"uuid"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -26,6 +27,8 @@ import (
 type initPlan struct {
 	out, data, cluster string
 	backupURL          string
+	// clusterID is empty if an earlier release, which saved none, wrote the cluster's first folders.
+	clusterID string
 	// set is the name of a Set being added to an existing cluster, and directory holds the
 	// addresses of that cluster's first Set. Both are empty otherwise.
 	set         string
@@ -112,6 +115,7 @@ type sharedOptions struct {
 	Hosts     []string `json:"hosts"`
 	Spaces    []string `json:"spaces,omitempty"`
 	BackupURL string   `json:"backup_url,omitempty"`
+	ClusterID string   `json:"cluster_id,omitempty"`
 }
 
 func (p *initPlan) newCluster() bool { return len(p.join) == 0 && p.set == "" }
@@ -125,16 +129,20 @@ func (p *initPlan) inherit(fs *pflag.FlagSet) error {
 	case fs.Changed("spaces") && !p.newCluster():
 		return cli.Usagef("--spaces applies only to a new cluster: add a space to a running one with seqctl space add")
 	}
+	if p.newCluster() {
+		p.clusterID = uuid.New().String()
+		return nil
+	}
 	path := filepath.Join(p.out, caDir, optionsFile)
 	text, err := files.ReadSettings(path)
-	if p.newCluster() || errors.Is(err, os.ErrNotExist) {
+	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	var first sharedOptions
 	if err := cmp.Or(err, json.Unmarshal(text, &first)); err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
-	p.spaces = first.Spaces
+	p.spaces, p.clusterID = first.Spaces, first.ClusterID
 	if !fs.Changed("data") {
 		p.data = first.Data
 	}

@@ -105,7 +105,7 @@ func (p *initPlan) stage(staging string) error {
 		if err != nil {
 			return err
 		}
-		options, _ := json.Marshal(sharedOptions{p.data, p.hosts, p.spaces, p.backupURL}) // marshaling strings cannot fail
+		options, _ := json.Marshal(sharedOptions{p.data, p.hosts, p.spaces, p.backupURL, p.clusterID}) // marshaling strings cannot fail
 		if err := (folder{"ca.crt": pem.Cert, "ca.key": pem.Key, optionsFile: options}).write(dir); err != nil {
 			return err
 		}
@@ -167,7 +167,7 @@ func (p *initPlan) nodeFolder(ca *certs.Authority, n plannedNode) (folder, error
 	templates := template.Must(template.New("").Funcs(template.FuncMap{"quote": strconv.Quote}).ParseFS(configTemplates, "*.tmpl"))
 	var yaml bytes.Buffer
 	err = templates.ExecuteTemplate(&yaml, n.configFile()+".tmpl", map[string]any{
-		"Cluster": ca.Cluster(), "Node": n, "NewCluster": p.newCluster(), "Set": p.set, "Directory": p.directory,
+		"Cluster": ca.Cluster(), "ClusterID": p.clusterID, "Node": n, "NewCluster": p.newCluster(), "Set": p.set, "Directory": p.directory,
 		"Peers": p.stores(), "Join": p.joinTargets(n), "Stores": slices.Concat(p.joinedStores(), storeAddrs(p.stores())),
 		"Spaces": p.spaces, "RedisDatabases": p.redisDatabases(),
 		"Data": filepath.Join(data, n.Name), "Backups": filepath.Join(data, backupDir), "BackupURL": p.backupURL,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -71,6 +72,31 @@ func TestJoiningNodesInheritOptionsOfInitialClusterSetup(t *testing.T) {
 	(&initPlan{join: []string{"h"}}).printNextSteps(&steps)
 	if strings.Contains(steps.String(), "app.env") {
 		t.Errorf("the steps for a joining node overwrite the application's token:\n%s", &steps)
+	}
+}
+
+func TestEveryStoreGetsTheIDOfItsCluster(t *testing.T) {
+	t.Chdir(t.TempDir())
+	idIn := func(file string) string {
+		text, err := os.ReadFile(file)
+		noError(t, err)
+		return regexp.MustCompile(`(?m)^cluster_id: .*`).FindString(string(text))
+	}
+	expect(t, 0, "init --stores st1=h1 --allocs a1=h1 --out c")
+	expect(t, 0, "init --stores st2=h2 --join h1 --out c")
+	expect(t, 0, "init --nodes m1=h3 --set s2 --out c")
+	expect(t, 0, "init --nodes n1=h1 --out other")
+	id := idIn("c/st1/storesvr.yaml")
+	if id == "" || idIn("c/st2/storesvr.yaml") != id || idIn("c/m1/seqsvr.yaml") != id || idIn("other/n1/seqsvr.yaml") == id {
+		t.Errorf("want %q in all folders of the first cluster, and only there", id)
+	}
+
+	// An earlier release saved no ID, and its cluster has a random one.
+	noError(t, os.WriteFile("c/ca/init.json", []byte(`{"data":"/var/lib/seqsvr","hosts":null}`), 0o644))
+	expect(t, 0, "init --stores st3=h4 --join h1 --out c")
+	expect(t, 0, "init --nodes k1=h5 --set s3 --out c")
+	if got := idIn("c/st3/storesvr.yaml") + idIn("c/k1/seqsvr.yaml"); got != "" {
+		t.Errorf("the folders have %s", got)
 	}
 }
 

@@ -111,7 +111,7 @@ func (c *StoreSvr) checkDirs(k *Keys) error {
 	}
 	id, exists, err := disk.LoadIdentity(c.Data)
 	if exists {
-		err = id.Check(c.Data, disk.Identity{Cluster: c.Cluster, Set: c.Set, Node: c.Node, ClusterID: c.ClusterID})
+		err = id.Check(c.Data, disk.Identity{Cluster: c.Cluster, Set: c.Set, Node: c.Node})
 	}
 	return k.wrap("data", err)
 }

@@ -62,7 +62,7 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.StringVar(&c.Cluster, "cluster", DefaultCluster, "name of the cluster")
 	fs.StringVar(&c.Set, "set", DefaultSet, "name of the Set that this node belongs to")
 	fs.StringVar(&c.Node, "node", "", "name of this node, unique in its Set")
-	fs.StringVar(&c.ClusterID, "cluster-id", "", "cluster ID to use at bootstrap (default: a random one)")
+	fs.StringVar(&c.ClusterID, "cluster-id", "", "cluster ID to use at a bootstrap after create, and in a recovery without any backup (default: a random one)")
 	fs.StringVar(&c.Data, "data", "", "directory of this node's state")
 	for _, e := range c.endpoints() {
 		e.declare(fs)

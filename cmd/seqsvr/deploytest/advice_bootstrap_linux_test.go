@@ -216,13 +216,27 @@ func TestAdviceOfChangedBootstrapSettings(t *testing.T) {
 	eachIsolated(t, map[string]func(*network){
 		"MistypedIdentity": func(n *network) {
 			stop(n.serve(""))
-			for i, flag := range []string{"--cluster-id ", "--cluster ", "--node "} {
+			for i, flag := range []string{"--cluster ", "--node "} {
 				mistyped := "timeout 60 " + plain(1, "n1", flag+"typo")
 				own := n.advice(mistyped, `is "(\S+)", want "typo": correct the setting`)
 				node := n.serve(flag + own)
 				n.expectNext(int64(i + 1))
 				stop(node)
 			}
+		},
+		"NewFoldersForARecovery": func(n *network) {
+			const init, line = "seqsvr init --nodes n1=10.0.0.1 --out cluster", "seqsvr run --config cluster/n1/seqsvr.yaml"
+			const alloc = "seqctl --timeout 1m -o json alloc 7"
+			n.run(init)
+			node := n.start(on("10.0.0.1", line))
+			awaitReady(node)
+			n.run(asAdmin + alloc + "; mkdir b; seqctl backup b/chat.seqbackup")
+			node.kill()
+			n.run("rm -r cluster 10.0.0.1/lib/* 10.0.0.1/shm/*; " + init)
+			n.run(recoverLine(node, "--backup b"))
+			awaitReady(node.start())
+			node.logged("cluster_id applies only at bootstrap")
+			n.run(asAdmin+alloc, `"discontinuity":true`)
 		},
 		"InitialAdmin": func(n *network) {
 			n.run("seqsvr init --nodes n1=10.0.0.1 --out cluster")
