@@ -101,8 +101,9 @@ func (i *identity) accept(from *node) error {
 	return nil
 }
 
-// takeRoutes merges fetched routes into the client's table, or replaces the table with them.
-func (i *identity) takeRoutes(reply routesReply, replace bool) error {
+// takeRoutes merges fetched routes into the client's table, or lets them overrule the table if any
+// Sets are in doubt.
+func (i *identity) takeRoutes(reply routesReply, doubted []string) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if id := i.id(); id != "" && reply.table.ClusterID != id {
@@ -111,9 +112,8 @@ func (i *identity) takeRoutes(reply routesReply, replace bool) error {
 	if !reply.provisional {
 		i.binding.Store(bound)
 	}
-	if replace {
-		i.hub.Replace(reply.table)
-		return nil
+	if len(doubted) > 0 {
+		return i.hub.Overrule(reply.table, doubted)
 	}
 	return i.hub.Merge(reply.delta)
 }

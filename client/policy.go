@@ -18,9 +18,9 @@ const codeBounced seqpb.Code = -1
 const (
 	// redirectsMax is how many redirects are followed without back-off.
 	redirectsMax = 3
-	// deniedMax is how many NOT_OWNER replies for one key make the client replace its route table,
-	// even with an older version. Without this, the client would keep stale routes after a cluster
-	// rollback.
+	// deniedMax is how many NOT_OWNER replies for one key make the client replace the Set map and the
+	// routes of the key's Set, even with an older version. Without this, the client would keep stale
+	// routes after a rollback.
 	deniedMax = 8
 )
 
@@ -191,7 +191,7 @@ func (rs *routes) recordFailure(o *attempt, id terms.Key, olderID bool, r *reply
 		o.denied++
 		if o.denied >= deniedMax {
 			o.denied = 0
-			rs.refreshReplacing()
+			rs.doubt(o.set)
 		}
 	}
 	o.hint = hint{}

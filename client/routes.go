@@ -41,9 +41,6 @@ type routes struct {
 	// setLost wakes the waiting calls and watches when a Set goes down, or when the seeds vote for another cluster.
 	setLost *notify.Signal
 
-	// replace makes the client accept the next fetched table even if its version is lower
-	// than the current one.
-	replace atomic.Bool
 	// stale is set if refresh has requested the next fetch of the whole table. If only poll has requested that fetch,
 	// stale is false, and the fetch may end early.
 	stale atomic.Bool
@@ -54,6 +51,9 @@ type routes struct {
 	mu sync.Mutex // guards the fields below
 	// ending is set when the client is closing. No goroutine may be started after that.
 	ending bool
+	// doubted lists the Sets whose routes the next fetched table replaces, even with a lower version. While it
+	// is not empty, the same holds for the Set map.
+	doubted []string
 	// wants holds one channel per Set for requesting a route refresh. The key "" requests
 	// the whole table. Each channel has capacity 1, so repeated requests are coalesced.
 	wants map[string]chan struct{}
@@ -100,15 +100,27 @@ func (r *routes) apply(pb *seqpb.RouteTable) error {
 	switch {
 	case err == nil:
 	case errors.As(err, &conflict):
-		r.refreshReplacing()
+		// The update names every Set of the map, but has routes only for the sender's Set.
+		sender := slices.IndexFunc(d.Sets, func(s router.SetDelta) bool { return s.Version > 0 })
+		if sender < 0 {
+			r.doubt("")
+		} else {
+			r.doubt(d.Sets[sender].Name)
+		}
 	case errors.As(err, &foreign) && foreign.Cluster == foreign.GotCluster, router.NeedsWhole(err):
 		r.refresh("")
 	}
 	return err
 }
 
-func (r *routes) refreshReplacing() {
-	r.replace.Store(true)
+// doubt requests a table that replaces the Set map and the routes of one Set, which is "" if it is unknown.
+// The other Sets keep their routes, and so their connections and watches.
+func (r *routes) doubt(set string) {
+	r.mu.Lock()
+	if !slices.Contains(r.doubted, set) {
+		r.doubted = append(r.doubted, set)
+	}
+	r.mu.Unlock()
 	r.refresh("")
 }
 
@@ -216,9 +228,13 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 		if err != nil {
 			return err
 		}
-		replace := set == "" && r.replace.Load()
-		if err = r.identity.takeRoutes(reply, replace); err == nil && replace {
-			r.replace.Store(false)
+		if set != "" {
+			return r.identity.takeRoutes(reply, nil)
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if err = r.identity.takeRoutes(reply, r.doubted); err == nil {
+			r.doubted = nil
 		}
 		return err
 	})

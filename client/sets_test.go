@@ -120,6 +120,46 @@ func TestRoutesArePushedForEachFollowedSet(t *testing.T) {
 	}
 }
 
+func TestTroubleInOneSetLeavesTheRoutesOfAnother(t *testing.T) {
+	for name, trouble := range map[string]func(*fakeCluster){
+		"NotOwner": func(f *fakeCluster) {
+			f.nodes["b:1"].hint = new("")
+			f.assign(f.SectionOf("uid", fmt.Sprint(inS2)), "")
+		},
+		"Conflict": func(f *fakeCluster) {
+			f.Version++
+			f.Sections[0].Epoch, f.Sections[0].Changed = 0, f.Version
+			f.Push()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newTwoSets(t)
+				c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
+				testenv.Must(t, err)
+				defer c.Close()
+				_, err = c.Alloc(t.Context(), client.UID(inS2))
+				testenv.Must(t, err)
+				healthy := c.Routes().Set("s1")
+				go c.Watch(t.Context(), func(table *client.Table) {
+					if got := table.Set("s1"); got.Version != healthy.Version {
+						t.Errorf("the routes of s1 went from version %d to %d", healthy.Version, got.Version)
+					}
+				})
+				for range 20 { // The client fetches routes from a random node.
+					s["s2"].change(func() { s["s2"].assign(0, "b:1"); s["s2"].Push() })
+					time.Sleep(time.Second)
+					s["s2"].change(func() { trouble(s["s2"]) })
+					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+					c.Alloc(ctx, client.UID(inS2))
+					cancel()
+					time.Sleep(time.Second)
+				}
+			})
+		})
+	}
+}
+
 // The client knows the nodes of neither s2 nor s3, so the keys of both fail at the same moment.
 func TestWatchDiscoversAHealthySetAfterAKeyOfADeadOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -61,6 +62,24 @@ func (h *Hub) Replace(t *Table) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.publish(t)
+}
+
+// Overrule is like Replace, but doubts only the Set map and the routes of the named Sets. Every other Set keeps
+// its routes unless t has newer ones. A node knows only its own Set's owners, so t alone would lack them.
+func (h *Hub) Overrule(t *Table, doubted []string) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	held, parts := h.Load(), slices.Clone(t.Sets)
+	for i, s := range parts {
+		if !slices.Contains(doubted, s.Name) && held.VersionOf(s.Name) > s.Version {
+			parts[i] = held.Set(s.Name)
+		}
+	}
+	next, err := New(t.Cluster, t.ClusterID, t.Spaces, t.Map, parts...)
+	if err == nil {
+		h.publish(next)
+	}
+	return err
 }
 
 // publish makes t the newest table and wakes the watchers. The caller must hold mu.

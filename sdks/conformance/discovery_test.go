@@ -173,6 +173,39 @@ func TestDiscovery(t *testing.T) {
 		testenv.Eventually(t, patience, "the stuck requests", func() bool { return s.other.requests.Load() >= before+32 })
 		s.want("alloc", fields{"key": "1"}, first(1))
 	})
+	forEach(t, "OldRoutesFromOneSetResetNoOther", drivers, func(t *testing.T, d *driver) {
+		s := openStubSets(t, d, "127.0.0.1", nil)
+		// The seed's Set keeps changing. It is cut off from the other Set after it has seen version 5.
+		var fetches atomic.Int32
+		s.seed.follow(func(w http.ResponseWriter, r *http.Request) bool {
+			w.Header().Set("Seqsvr-Routes", fmt.Sprint("1 s1 ", fetches.Load()+1))
+			if r.URL.Path != "/v1/routes" {
+				return false
+			}
+			version := fetches.Add(1)
+			own := fields{"name": "s1", "version": version, "nodes": []string{s.seed.Listener.Addr().String()}, "owners": []int{0}}
+			other := fields{"name": "s2", "version": 5, "nodes": []string{s.other.Listener.Addr().String()}, "owners": []int{0}}
+			if s.other.allocs.Load() > 0 {
+				other = other.with(fields{"version": 4, "nodes": own["nodes"]})
+			}
+			json.NewEncoder(w).Encode(s.seed.table.with(fields{"sets": []fields{own, other}}))
+			return true
+		})
+		s.other.follow(func(w http.ResponseWriter, _ *http.Request) bool {
+			w.Header().Del("Seqsvr-Routes") // Otherwise the client would soon repair its table.
+			return false
+		})
+		s.callUntil("a direct call", &s.other.allocs, 1)
+		enough := fetches.Load() + 2
+		testenv.Eventually(t, patience, "two more fetches", func() bool {
+			s.ok("alloc", fields{"key": "1"}, nil)
+			return fetches.Load() >= enough
+		})
+		before := s.other.allocs.Load()
+		if s.ok("alloc", fields{"key": "1000"}, nil); s.other.allocs.Load() == before {
+			t.Error("the client has left the healthy Set's node")
+		}
+	})
 	forEach(t, "AllIdleConnectionsDropped", drivers, testAllIdleConnectionsDropped)
 	forEach(t, "OneNodeHasConnections", drivers, testOneNodeHasConnections)
 	forEach(t, "IdleClientsSendNothing", drivers, func(t *testing.T, d *driver) {

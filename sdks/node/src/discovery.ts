@@ -2,7 +2,7 @@ import { performance, setImmediate, setTimeout } from "./clock.js";
 import { backgroundRequest, type Cluster, type Node } from "./cluster.js";
 import type { Request } from "./exchange.js";
 import type { Router } from "./router.js";
-import type { TableJson } from "./routetable.js";
+import type { SetJson, TableJson } from "./routetable.js";
 
 /** A program that ends after one call need not wait for discovery. Times are in milliseconds. */
 const startDelay = 20;
@@ -57,15 +57,28 @@ export class Discovery {
 
   /** A Set without a reachable node may have new addresses, which no reply would announce. */
   #lacksSet(): boolean {
-    const reachable = (address: string) => this.#nodes.get(address)?.reachable;
-    return this.#installed && (this.#table?.sets.some((set) => !set.nodes.some(reachable)) ?? false);
+    return this.#installed && (this.#table?.sets.some((set) => !this.#reaches(set)) ?? false);
+  }
+
+  #reaches(set: SetJson): boolean {
+    return set.nodes.some((address) => this.#nodes.get(address)?.reachable);
+  }
+
+  /**
+   * A node that is cut off from another Set has old routes for it, or none. They replace newer ones only
+   * if those lead nowhere, as after a restore at new addresses.
+   */
+  #choose(fetched: SetJson, sendersSet: string | undefined): SetJson {
+    const known = this.#table?.sets.find(({ name }) => name === fetched.name);
+    if (!known || fetched.version >= known.version) return fetched;
+    return fetched.version === 0 || (fetched.name !== sendersSet && this.#reaches(known)) ? known : fetched;
   }
 
   async #fetch(node: Node, announced: string[], newer: boolean): Promise<void> {
     this.#recommended = announced[3];
     try {
       const text = await this.cluster.exchange(node, backgroundRequest("GET", "/v1/routes", false));
-      this.#adopt(JSON.parse(text) as TableJson);
+      this.#adopt(JSON.parse(text) as TableJson, announced[1]);
     } catch {
       // Nodes forward the calls meanwhile.
     }
@@ -78,10 +91,8 @@ export class Discovery {
     this.#checkNodes(now, false);
   }
 
-  #adopt(table: TableJson): void {
-    // The node may never have reached a Set that the client knows.
-    const known = (name: string) => this.#table?.sets.find((set) => set.name === name);
-    table.sets = table.sets.map((set) => (set.version === 0 ? (known(set.name) ?? set) : set));
+  #adopt(table: TableJson, sendersSet: string | undefined): void {
+    table.sets = table.sets.map((set) => this.#choose(set, sendersSet));
     const addresses = table.sets.flatMap((set) => set.nodes);
     this.#nodes = this.cluster.discover(addresses);
     const ignored = this.cluster.tunnelled ? addresses.find((address) => !this.#nodes.has(address)) : undefined;

@@ -9,10 +9,17 @@ export interface SpaceJson {
   ranges: { from: string; set: string }[];
 }
 
+export interface SetJson {
+  name: string;
+  version: number;
+  nodes: string[];
+  owners: number[];
+}
+
 export interface TableJson {
   map_version: number;
   spaces: SpaceJson[];
-  sets: { name: string; version: number; nodes: string[]; owners: number[] }[];
+  sets: SetJson[];
 }
 
 interface Range<R> {

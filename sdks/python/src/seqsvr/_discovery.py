@@ -84,7 +84,7 @@ class Discovery:
     async def _fetch(self, cause: Request, newer: bool) -> None:
         await asyncio.sleep(START_DELAY)  # A timer could start the task after asyncio.run has cancelled the others.
         with contextlib.suppress(*_FAILURES, LookupError, TypeError, ValueError):  # nodes forward the calls meanwhile
-            self._adopt(await self._transport.call(background_request(cause.node, "/v1/routes", pooled=True)))
+            self._adopt(await self._transport.call(background_request(cause.node, "/v1/routes", pooled=True)), cause.routes[1])
         now = monotonic()
         # A table that is not in use, as behind a load balancer, need not be fresh.
         useful = self._installed and self._lag(cause.routes) <= 0
@@ -93,9 +93,19 @@ class Discovery:
         self._fetch_at = now + PAUSE_MIN if useful else self._poll_at
         self._check_nodes(now, urgent=False)
 
-    def _adopt(self, table: Json) -> None:
-        # The node may never have reached a Set that the client knows.
-        sets = {s["name"]: s if s["version"] else self._sets.get(s["name"], s) for s in table["sets"]}
+    def _choose(self, fetched: Json, senders_set: str) -> Json:
+        """A node that is cut off from another Set has old routes for it, or none.
+
+        They replace newer ones only if those lead nowhere, as after a restore at new addresses.
+        """
+        known = self._sets.get(fetched["name"], fetched)
+        if fetched["version"] >= known["version"]:
+            return fetched
+        reaches_known = any(self._nodes[address].reachable for address in known["nodes"] if address in self._nodes)
+        return known if fetched["version"] == 0 or (fetched["name"] != senders_set and reaches_known) else fetched
+
+    def _adopt(self, table: Json, senders_set: str) -> None:
+        sets = {s["name"]: self._choose(s, senders_set) for s in table["sets"]}
         self._nodes = self._transport.nodes.discover([address for s in sets.values() for address in s["nodes"]])
         self._map_version, self._sets, self._up_to_date = int(table["map_version"]), sets, []
         self._nodes_of_sets = [[self._nodes[address] for address in s["nodes"] if address in self._nodes] for s in sets.values()]

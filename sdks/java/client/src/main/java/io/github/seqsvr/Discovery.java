@@ -68,14 +68,30 @@ final class Discovery {
 
     /** A Set without a reachable node may have new addresses, which no reply would announce. */
     private boolean lacksSet() {
-        return installed && sets.values().stream().anyMatch(set -> set.list("nodes", String.class).stream()
-                .noneMatch(address -> nodes.containsKey(address) && nodes.get(address).reachable));
+        return installed && sets.values().stream().anyMatch(set -> !reaches(set));
+    }
+
+    private boolean reaches(Json set) {
+        return set.list("nodes", String.class).stream().anyMatch(address -> nodes.containsKey(address) && nodes.get(address).reachable);
+    }
+
+    /**
+     * A node that is cut off from another Set has old routes for it, or none. They replace newer ones only
+     * if those lead nowhere, as after a restore at new addresses.
+     */
+    private Json choose(Json fetched, String sendersSet) {
+        Json known = sets.getOrDefault(fetched.text("name"), fetched);
+        long version = fetched.number("version");
+        if (version >= known.number("version")) {
+            return fetched;
+        }
+        return version == 0 || !fetched.text("name").equals(sendersSet) && reaches(known) ? known : fetched;
     }
 
     private void fetch(Cluster.Node node, Hints announced, boolean newer) {
         try {
             Json table = Json.parse(cluster.send(node, Cluster.Request.background(Cluster.Purpose.FETCH, "/v1/routes")));
-            adopt(table, cluster.mayBeTunnelled());
+            adopt(table, announced.set(), cluster.mayBeTunnelled());
         } catch (Failure | RuntimeException _) {
             // Nodes forward the calls meanwhile.
         }
@@ -91,12 +107,11 @@ final class Discovery {
         explain();
     }
 
-    private synchronized void adopt(Json table, boolean tunnelled) {
+    private synchronized void adopt(Json table, String sendersSet, boolean tunnelled) {
         Map<String, Json> next = new HashMap<>();
         List<String> addresses = new ArrayList<>();
         for (Json fetched : table.list("sets", Json.class)) {
-            // The node may never have reached a Set that the client knows.
-            Json set = fetched.number("version") == 0 ? sets.getOrDefault(fetched.text("name"), fetched) : fetched;
+            Json set = choose(fetched, sendersSet);
             next.put(set.text("name"), set);
             addresses.addAll(set.list("nodes", String.class));
         }
