@@ -268,7 +268,7 @@ func (r *routes) getRoutes(ctx context.Context, c frames.Conn, q *seqpb.RoutesRe
 
 // candidates lists the servers to ask for routes, in order of preference. AllocSvrs come
 // first, starting at a random one. They are followed by the named Set's stores, or by the addresses
-// given to Dial if no Set is named. Unresponsive nodes go last.
+// given to Dial and then all Sets' stores if no Set is named. Unresponsive nodes go last.
 func (r *routes) candidates(set string) (addrs []string) {
 	more := r.servers
 	for _, s := range r.hub.Load().Sets {
@@ -277,6 +277,8 @@ func (r *routes) candidates(set string) (addrs []string) {
 		}
 		if set == s.Name {
 			more = s.Stores
+		} else if set == "" { // They know where a Set has been recovered, if all its nodes and the seeds are gone.
+			more = slices.Concat(more, s.Stores)
 		}
 	}
 	if len(addrs) > 0 {

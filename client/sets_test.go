@@ -75,6 +75,22 @@ func TestClientDiscoversSecondSetsNodesThroughItsStores(t *testing.T) {
 	})
 }
 
+func TestClientAsksTheStoresWhenItsNodesAndSeedsAreGone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTwoSets(t)
+		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
+		testenv.Must(t, err)
+		defer c.Close()
+		s["s1"].change(func() { s["s1"].nodes["a:1"].down, s["s1"].nodes["store-s1:1"].down = true, true })
+		c.Alloc(t.Context(), client.UID(1))
+		s["s2"].change(func() {
+			if len(s["s2"].nodes["store-s2:1"].fetches) == 0 {
+				t.Error("the other Set's store was not asked")
+			}
+		})
+	})
+}
+
 func TestRoutesArePushedForEachFollowedSet(t *testing.T) {
 	for name, follow := range map[string]func(context.Context, *client.Client){
 		"unused": nil,
