@@ -152,7 +152,7 @@ func (c *Client) firstRoutes(ctx context.Context) *Error {
 	defer allowance.Grant(0) // From then on, the measured round trip extends the limits.
 	var last error
 	for silentRounds := 0; ; {
-		err := c.routes.fetch(ctx, "", false)
+		err := c.routes.fetch(ctx, c.routes.candidates(""), "", false)
 		if err == nil {
 			return nil
 		} else if status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED {

@@ -21,6 +21,10 @@ const (
 	// refreshEvery is the minimum interval between fetches of the route table.
 	refreshEvery = 200 * time.Millisecond
 	fetchTimeout = 500 * time.Millisecond
+	// widenAfter is how long calls may ask for newer routes in vain before the client stops preferring the AllocSvrs
+	// that it knows. One that has lost its stores hands out its last routes forever, while the Set may have
+	// been recovered elsewhere. The time exceeds a failover, which therefore puts no load on the stores.
+	widenAfter = 5 * time.Second
 )
 
 // routes keeps the client's route table up to date. It applies the updates that servers
@@ -179,6 +183,9 @@ func (r *routes) end() {
 }
 
 func (r *routes) runRefresh(ctx context.Context, set string, want <-chan struct{}) {
+	// From the time since to the time ended, calls have kept asking, and the Set's routes have stayed at this version.
+	var since, ended time.Time
+	var version uint64
 	for {
 		select {
 		case <-want:
@@ -187,8 +194,19 @@ func (r *routes) runRefresh(ctx context.Context, set string, want <-chan struct{
 		}
 		next := time.Now().Add(refreshEvery)
 		isPoll := set == "" && !r.stale.Swap(false)
-		if err := r.fetch(ctx, set, isPoll); err != nil && ctx.Err() == nil {
+		if _, current := r.versions(set); current != version || time.Since(ended) > widenAfter {
+			since, version = time.Now(), current
+		}
+		addrs := r.candidates(set)
+		if !isPoll && len(addrs) > 0 && time.Since(since) > widenAfter {
+			k := r.opts.rand.intN(len(addrs))
+			addrs = slices.Concat(addrs[k:], addrs[:k])
+		}
+		if err := r.fetch(ctx, addrs, set, isPoll); err != nil && ctx.Err() == nil {
 			r.opts.logger.Info("no server returned a route table", "set", set, "error", err)
+		}
+		if !isPoll {
+			ended = time.Now()
 		}
 		notify.Pause(ctx, time.Until(next))
 	}
@@ -197,9 +215,9 @@ func (r *routes) runRefresh(ctx context.Context, set string, want <-chan struct{
 // fetch tries the servers in turn until one returns the routes of a Set, or of all Sets if the name is empty. If
 // isPoll is set, fetch stops as soon as all nodes are answering again. Otherwise a poll would add load to one slow
 // server after another.
-func (r *routes) fetch(ctx context.Context, set string, isPoll bool) error {
+func (r *routes) fetch(ctx context.Context, addrs []string, set string, isPoll bool) error {
 	var all error
-	for _, addr := range r.candidates(set) {
+	for _, addr := range addrs {
 		if isPoll && len(r.pool.notAnswering()) == 0 {
 			return nil
 		}

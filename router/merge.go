@@ -38,7 +38,7 @@ func (t *Table) Merge(d Delta) (*Table, error) {
 				return nil, err
 			}
 			if len(d.Spaces) > 0 && d.MapVersion == m.Version {
-				part = part.withStores(&d.Sets[i])
+				part = part.withStores(&d.Sets[i], m.Version > t.Map.Version)
 			}
 		}
 		changed = changed || part != held
@@ -116,13 +116,22 @@ func (r *SetRoutes) merge(d *SetDelta) (*SetRoutes, error) {
 	return next, nil
 }
 
-// withStores fills in a Set's store addresses from the Set map. It does nothing once the Set has
-// sent its own routes, because those include the addresses.
-func (r *SetRoutes) withStores(d *SetDelta) *SetRoutes {
-	if r.Version > 0 || len(d.Stores) == 0 || slices.Equal(r.Stores, d.Stores) {
+// withStores fills in a Set's store addresses from the Set map. Once the Set has sent its own routes, which
+// include the addresses, only a newer map adds to them. Either list may then be the stale one, so both are kept
+// until the Set sends routes again. That is how a client finds a Set whose addresses have all changed.
+func (r *SetRoutes) withStores(d *SetDelta, newerMap bool) *SetRoutes {
+	switch {
+	case len(d.Stores) == 0 || slices.Equal(r.Stores, d.Stores):
+		return r
+	case r.Version == 0:
+		return &SetRoutes{Name: r.Name, Stores: d.Stores}
+	case !newerMap || d.Version > 0:
 		return r
 	}
-	return &SetRoutes{Name: r.Name, Stores: d.Stores}
+	next := *r
+	others := slices.DeleteFunc(slices.Clone(r.Stores), func(addr string) bool { return slices.Contains(d.Stores, addr) })
+	next.Stores = slices.Concat(d.Stores, others[:min(len(others), sets.StoresMax)])
+	return &next
 }
 
 func (d *SetDelta) validate() error {

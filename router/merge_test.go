@@ -273,7 +273,7 @@ func TestReceivedRouteChangesArePassedOnToOtherSubscribers(t *testing.T) {
 	}
 }
 
-// Store addresses that a Set reports itself take precedence over those in the cluster-wide Set map.
+// Either the Set map or a Set's own routes may have its current addresses.
 func TestRouteTableLearnsStoreAddressesOfNewSetFromSetMap(t *testing.T) {
 	held := demo(t)
 	d := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 2, Spaces: terms.DefaultSpaces(), Sets: []SetDelta{
@@ -287,8 +287,11 @@ func TestRouteTableLearnsStoreAddressesOfNewSetFromSetMap(t *testing.T) {
 	if got := next.Set("s2").Stores; !slices.Equal(got, []string{"st2:1"}) {
 		t.Fatalf("stores of s2: %v", got)
 	}
-	if got, want := next.Set("s1").Stores, held.Set("s1").Stores; !slices.Equal(got, want) {
+	if got, want := next.Set("s1").Stores, append([]string{"old:1"}, held.Set("s1").Stores...); !slices.Equal(got, want) {
 		t.Fatalf("stores of s1, whose owners are known: %v, want %v", got, want)
+	}
+	if same, err := next.Merge(d); err != nil || same != next {
+		t.Fatalf("the same map changed the table again: %v", err)
 	}
 	again, err := FromDelta(next.Whole())
 	if err != nil || !reflect.DeepEqual(again.Whole(), next.Whole()) {
