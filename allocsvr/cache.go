@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -43,15 +44,18 @@ func cachedRoutes(cfg *Config, log *zap.Logger) (*router.Table, error) {
 	return t, nil
 }
 
-// routedStores returns the cluster ID and the stores of a node's Set, according to its routes. Only that Set has a
-// version there, because a node gets its routes from its own leader.
-func routedStores(t *router.Table) (clusterID string, addrs []string) {
+// routedStores returns the stores in a node's routes. Only the node's own Set has a version there, because a node
+// gets its routes from its own leader.
+func routedStores(t *router.Table) storelink.Routed {
+	routed := storelink.Routed{ClusterID: t.ClusterID}
 	for _, set := range t.Sets {
 		if set.Version > 0 {
-			return t.ClusterID, set.Stores
+			routed.Set, routed.Stores = set.Name, set.Stores
+		} else {
+			routed.Others = append(routed.Others, set.Stores...)
 		}
 	}
-	return "", nil
+	return routed
 }
 
 // ForgetRoutes deletes the cached routes of a stopped node. After a recovery, they may be those of an empty

@@ -112,8 +112,7 @@ func (c *claim) run(ctx context.Context) {
 	stores := c.cfg.Stores
 	// The configured stores may have been replaced. A store of another Set refuses the claim.
 	if t, _ := cachedRoutes(c.cfg, zap.NewNop()); t != nil { // Start reports an unusable cache.
-		_, routed := routedStores(t)
-		stores = slices.Compact(slices.Sorted(slices.Values(slices.Concat(stores, routed))))
+		stores = slices.Compact(slices.Sorted(slices.Values(slices.Concat(stores, routedStores(t).Stores))))
 	}
 	for addrs := stores; ctx.Err() == nil; {
 		a := c.askAll(ctx, addrs)

@@ -145,11 +145,11 @@ func Start(cfg Config) (_ *Server, err error) {
 			Node: cfg.Node, Cluster: cfg.Cluster, Addr: cfg.Addr, RedisAddr: cfg.RedisAddr, HTTPAddr: cfg.HTTPAddr, Version: cfg.Version,
 		},
 		Stores: cfg.Stores, Dial: cfg.Dial, Handler: &leader{Server: s, previous: previous}, Clock: cfg.Clock, Logger: log, Jitter: cfg.Jitter,
-		RoutedStores: func() (string, []string) { return routedStores(s.hub.Load()) },
-		Resume:       previous,
-		Arena:        s.arena,
-		ShortOfCPU:   s.admission.ShortOfCPU,
-		Bugs:         lease.Bugs{IgnoreLease: cfg.Bugs.IgnoreLease, ForgetRecoveries: cfg.Bugs.ForgetRecoveries},
+		Routed:     func() storelink.Routed { return routedStores(s.hub.Load()) },
+		Resume:     previous,
+		Arena:      s.arena,
+		ShortOfCPU: s.admission.ShortOfCPU,
+		Bugs:       lease.Bugs{IgnoreLease: cfg.Bugs.IgnoreLease, ForgetRecoveries: cfg.Bugs.ForgetRecoveries},
 	})
 	s.queue = storelink.NewQueue(storelink.QueueConfig{
 		Executor: s.session, Logger: log, Jitter: cfg.Jitter, MoreComing: s.admission.WaitsForCPU, Settled: s.settled.Give,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -66,21 +67,30 @@ func startCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error
 	n.stopWatching = notify.Background(context.Background(), admit, becomeMember, func(ctx context.Context) {
 		select {
 		case err := <-n.store.Failed():
-			n.storeFailed.Store(true)
+			if errors.Is(err, raftnode.ErrSuperseded) {
+				n.killTiers()
+			} else {
+				n.storeFailed.Store(true)
+			}
 			n.failed <- err
 		case err := <-n.alloc.Failed():
 			n.failed <- err
 		case <-n.admission.refused.Done():
 			if n.admission.mustNotServe() {
-				n.alloc.Kill()
-				n.store.Kill()
-				n.killed = true
+				n.killTiers()
 			}
 			n.failed <- n.admission.refused.Err()
 		case <-ctx.Done():
 		}
 	})
 	return n, nil
+}
+
+// killTiers stops a node that must not serve another call, and has nothing to hand over.
+func (n *Combined) killTiers() {
+	n.alloc.Kill()
+	n.store.Kill()
+	n.killed = true
 }
 
 // awaitMembership returns when the store is a voting member. If the store has yet to join,

@@ -17,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 )
 
 const (
@@ -31,14 +32,7 @@ const (
 
 // ErrRefused is wrapped by the error of a node that is not allowed to be a member of its Set.
 // Restarting the node does not help until an operator has fixed the cause.
-var ErrRefused = errors.New("this node is refused")
-
-// errSuperseded is the refusal of a node whose Set was recovered without it.
-var errSuperseded = refusedf("its Set was recovered without it, so its data is out of date")
-
-func supersededError(cfg *StoreConfig) error {
-	return fmt.Errorf("%w: move %s aside and start it again, and it joins as a new member", errSuperseded, cfg.Dir)
-}
+var ErrRefused = raftnode.ErrRefused
 
 func refusedf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
@@ -81,9 +75,8 @@ func (a *admission) run(ctx context.Context, leader func() string) {
 	for {
 		own := a.store.Standing()
 		replies := a.survey(ctx, leader())
-		// After a disaster recovery, trust only a store that took part in it. The stores that were
-		// left out may have elected a leader of their own.
-		if i := slices.IndexFunc(replies, func(r *seqpb.FoundingReply) bool { return status.Supersedes(r.GetFounding(), own.BootstrapID) }); i >= 0 {
+		// Look for a disaster recovery first. The stores that were left out may have elected a leader of their own.
+		if i := slices.IndexFunc(replies, func(r *seqpb.FoundingReply) bool { return a.store.StopIfSuperseded(r) != nil }); i >= 0 {
 			replies = replies[i : i+1]
 		}
 		for _, reply := range replies {
@@ -127,10 +120,8 @@ func (a *admission) callStore(ctx context.Context, addr string) *seqpb.FoundingR
 // newer than the reply.
 func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply *seqpb.FoundingReply) (err error) {
 	cfg := a.cfg
-	switch {
-	case own.Superseded, status.Supersedes(reply.GetFounding(), own.BootstrapID):
-		err = supersededError(cfg)
-	case reply.GetFounding() == "":
+	switch err = a.store.StopIfSuperseded(reply); {
+	case err != nil, reply.GetFounding() == "":
 	case own.BootstrapID != "" && own.BootstrapID != reply.Founding:
 		// The reply is from an unrelated cluster. Ignore it; the AllocSvr reports the mismatch.
 	case reply.Set != cfg.Set:
@@ -210,7 +201,7 @@ type memberConn struct {
 // answer late.
 func (c memberConn) Founding(ctx context.Context, q *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
 	reply, err := c.storeConn.Founding(ctx, q)
-	if err == nil && missedRecovery(c.admission.store.Standing().BootstrapID, reply) {
+	if err == nil && q.StoresOf == "" && missedRecovery(c.admission.store.Standing().BootstrapID, reply) {
 		return nil, fmt.Errorf("store %s missed the recovery of its Set", reply.Node)
 	}
 	return reply, err
@@ -251,7 +242,7 @@ func (c memberConn) Session(ctx context.Context) (allocsvr.SessionStream, error)
 // Only a removed member stops gracefully, because its lease and its counters are still valid.
 func (a *admission) mustNotServe() bool {
 	err := a.refused.Err()
-	return errors.Is(err, errSuperseded) || (err != nil && !a.admitted.Load())
+	return errors.Is(err, raftnode.ErrSuperseded) || (err != nil && !a.admitted.Load())
 }
 
 // untilLeaderless returns a context that is canceled if the Set stays without a leader.

@@ -25,12 +25,9 @@ func (s *Store) followRecoveries(cfg *StoreConfig) {
 	s.Supervise(func(ctx context.Context) error {
 		for {
 			own := s.Standing()
-			if own.Superseded {
-				return supersededError(cfg)
-			}
 			for i, reply := range peers.survey(ctx, "") {
-				if status.Supersedes(reply.GetFounding(), own.BootstrapID) {
-					return supersededError(cfg)
+				if err := s.StopIfSuperseded(reply); err != nil {
+					return err
 				}
 				if !lacksVote(cfg, own.BootstrapID, reply) {
 					continue

@@ -53,8 +53,9 @@ func (d *Directory) CreateSet(name string, stores []string) error {
 	return d.publish(next)
 }
 
-// UpdateSet replaces the StoreSvr addresses of a Set.
-func (d *Directory) UpdateSet(name string, stores []string) error {
+// UpdateSet replaces the StoreSvr addresses and the recovery of a Set. It refuses the stores that have missed the
+// recorded recovery.
+func (d *Directory) UpdateSet(name string, stores []string, recovery string) error {
 	if err := checkStores(name, stores, name == d.Home); err != nil {
 		return err
 	}
@@ -62,11 +63,14 @@ func (d *Directory) UpdateSet(name string, stores []string) error {
 	if !ok {
 		return refuseUnknownSet(name)
 	}
-	if slices.Equal(old.Stores, stores) {
+	if recovery < old.Recovery {
+		return refuse("set %q was recovered on other stores", name)
+	}
+	if slices.Equal(old.Stores, stores) && recovery == old.Recovery {
 		return nil
 	}
 	next := d.Published
-	next.Sets = append(d.without(name), SetInfo{Name: name, Stores: slices.Clone(stores)})
+	next.Sets = append(d.without(name), SetInfo{Name: name, Stores: slices.Clone(stores), Recovery: recovery})
 	return d.publish(next)
 }
 

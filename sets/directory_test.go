@@ -116,7 +116,7 @@ func TestDirectoryRejectsInvalidChanges(t *testing.T) {
 		"a name that is taken":        {d.CreateSet("s2", []string{"other:1"}), `already, with other stores`},
 		"no name":                     {d.CreateSet("", []string{"x:1"}), `set name ""`},
 		"a set without stores":        {d.CreateSet("s9", nil), `none given`},
-		"a store named twice":         {d.UpdateSet("s2", []string{"x:1", "x:1"}), `"x:1" is named twice`},
+		"a store named twice":         {d.UpdateSet("s2", []string{"x:1", "x:1"}, ""), `"x:1" is named twice`},
 		"retiring the directory":      {d.RetireSet("s1"), `has the directory`},
 		"retiring a target":           {d.RetireSet("s2"), `is under way`},
 		"retiring an owner":           {owner.RetireSet("s1"), `move everything away first`},
@@ -293,7 +293,7 @@ func checkRandomChanges(t *rapid.T) {
 		case 0:
 			err = d.CreateSet(to, []string{"x:1"})
 		case 1:
-			err = d.UpdateSet(to, []string{from})
+			err = d.UpdateSet(to, []string{from}, "")
 		case 2:
 			err = d.RetireSet(to)
 		case 3:
@@ -332,5 +332,17 @@ func TestMigrationPauseHistogramDoesNotUnderestimateP99(t *testing.T) {
 	}
 	if got := f.P99MS(); got < 99 || got > 149 || f.MaxMS() < 99.9 {
 		t.Errorf("p99 %v ms, max %v ms of 0 to 100 ms", got, f.MaxMS())
+	}
+}
+
+func TestOnlyTheLatestRecoveryOfASetPublishesItsAddresses(t *testing.T) {
+	d := NewDirectory("s1", terms.DefaultSpaces())
+	for _, step := range []struct{ addr, recovery, want string }{
+		{"a:1", "", "a:1"}, {"b:1", "2~x", "b:1"}, {"a:1", "", "b:1"}, {"c:1", "1~x", "b:1"}, {"d:1", "2~x", "d:1"}, {"e:1", "3~y", "e:1"},
+	} {
+		err := d.UpdateSet("s1", []string{step.addr}, step.recovery)
+		if info, _ := d.Info("s1"); info.Stores[0] != step.want || (err == nil) != (step.addr == step.want) {
+			t.Fatalf("%+v: got %+v, %v", step, info, err)
+		}
 	}
 }

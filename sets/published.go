@@ -19,12 +19,15 @@ const (
 	EntriesMax = 1 << 16
 )
 
-// SetInfo holds the name and the store addresses of a Set.
+// SetInfo holds the name, the store addresses and the latest recovery of a Set.
 type SetInfo struct {
 	Name string
 	// Stores are the RPC addresses of the Set's StoreSvrs, as given by the operator. The list is
 	// optional for the Set that hosts the directory, whose addresses all nodes already know.
 	Stores []string
+	// Recovery is the bootstrap ID that the Set got in its latest recovery, or empty if it has reported none. The ID of
+	// a later recovery is the greater string. A store whose own ID it supersedes must stop.
+	Recovery string `json:",omitempty" since:"12"`
 }
 
 // Published is the cluster-wide configuration that every Set receives: the Set map, the store

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 	"uuid"
 
 	"go.uber.org/zap"
@@ -20,7 +21,7 @@ import (
 // It starts without key ranges, unless it replaces a lost Set.
 func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.Command, error) {
 	cfg := &n.cfg
-	g := state.Genesis{Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, Set: cfg.Set, BootstrapID: uuid.New().String(), Key: uuid.New().String(), Sections: cfg.Sections, Spaces: cfg.Spaces}
+	g := state.Genesis{Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, Set: cfg.Set, BootstrapID: status.NewBootstrapID(time.Now()), Key: uuid.New().String(), Sections: cfg.Sections, Spaces: cfg.Spaces}
 	g.Lease = cfg.LeaseTTL
 	if cfg.Bugs.ReuseBootstrapID {
 		g.BootstrapID, g.Key = cfg.Set, cfg.Set

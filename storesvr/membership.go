@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // Membership reports whether this node is listed in its own copy of the Raft configuration, and
@@ -25,17 +27,20 @@ type Standing struct {
 	// AlwaysAlone reports that the Set is bootstrapped and has never had a store other than this
 	// one.
 	AlwaysAlone bool
-	// Superseded reports that a member has recovered the Set without this store. That member need not be in any settings.
-	Superseded bool
 }
 
 // Standing returns what this store's data directory records about its membership.
 func (n *Node) Standing() Standing {
 	id := n.st.Identity.Identity()
 	return Standing{
-		BootstrapID: id.BootstrapID, Term: n.group.Status().Term, Superseded: n.group.Superseded(),
-		AlwaysAlone: id.BootstrapID != "" && len(id.Seen) == 0 && len(n.group.Members()) == 1,
+		BootstrapID: id.BootstrapID, Term: n.group.Status().Term, AlwaysAlone: id.BootstrapID != "" && len(id.Seen) == 0 && len(n.group.Members()) == 1,
 	}
+}
+
+// StopIfSuperseded stops this store for good, and returns the reason, if the reply of another store shows that
+// the Set was recovered without this one.
+func (n *Node) StopIfSuperseded(other *seqpb.FoundingReply) error {
+	return n.group.StopIfSuperseded(other.GetClusterId(), other.GetSet(), other.GetFounding())
 }
 
 // HasGeneration reports whether this store's data is at least as recent as when the store issued

@@ -158,6 +158,10 @@ func (r setConn) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*seqp
 func (r setConn) Export(ctx context.Context, q *seqpb.ExportRequest) (*seqpb.ExportReply, error) {
 	return callSet(r, func(m *moves.Service) (*seqpb.ExportReply, error) { return m.Export(ctx, q) })
 }
+func (r setConn) Announce(ctx context.Context, q *seqpb.AnnounceRequest) (*seqpb.AnnounceReply, error) {
+	return callSet(r, func(m *moves.Service) (*seqpb.AnnounceReply, error) { return m.Announce(ctx, q) })
+}
+
 func (r setConn) Verdict(ctx context.Context, q *seqpb.VerdictRequest) (*seqpb.VerdictReply, error) {
 	return callSet(r, func(m *moves.Service) (*seqpb.VerdictReply, error) { return m.Verdict(ctx, q) })
 }

@@ -85,7 +85,8 @@ func Start(cfg Config, st durable.Storage, tr logwriter.Network) (*Node, error) 
 	n.backups = cfg.newKeeper(n.checkRoomForBackup, backupSource{group, n})
 	n.leader = leader.New(n.ctx, leader.Config{
 		Node: own, Peers: cfg.Peers, Placement: cfg.Placement, Clock: cfg.Clock, Probe: cfg.Probe, NewerBackup: n.newerBackup,
-		RequestsMax: cfg.RequestIDs,
+		RequestsMax:  cfg.RequestIDs,
+		AskOtherSets: func(ctx context.Context, log *zap.Logger) error { return n.moves.AskOtherSets(ctx, log) },
 	}, group)
 	if err := n.leader.CheckFile(sections, spaces); err != nil {
 		n.cancel()

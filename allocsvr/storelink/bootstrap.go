@@ -28,34 +28,43 @@ const (
 	bootstrapPollTimeout, bootstrapPollTimeoutMax = 300 * time.Millisecond, 1200 * time.Millisecond
 )
 
-// bootstrapIDs maps each bootstrap ID to the addresses of the stores that reported it.
-type bootstrapIDs map[string][]string
+// bootstrap is a bootstrap ID with the Set that has it. The Set's name is empty if it is unknown, as in an arena.
+type bootstrap struct{ cluster, set, id string }
 
-// nameOf returns the bootstrap ID, or the cluster ID if the bootstrap ID is empty.
-func nameOf(clusterID, bootstrapID string) string { return cmp.Or(bootstrapID, clusterID) }
+// bootstrapOf lets the cluster ID stand in for an empty bootstrap ID.
+func bootstrapOf(clusterID, set, id string) bootstrap {
+	return bootstrap{clusterID, set, cmp.Or(id, clusterID)}
+}
+
+func (b bootstrap) supersedes(old bootstrap) bool {
+	sameSet := b.cluster == old.cluster && (b.set == old.set || b.set == "" || old.set == "")
+	return sameSet && status.Supersedes(b.id, old.id)
+}
+
+// bootstrapIDs maps each bootstrap to the addresses of the stores that reported it.
+type bootstrapIDs map[bootstrap][]string
 
 func (f bootstrapIDs) String() string {
 	var out []string
-	for _, name := range slices.Sorted(maps.Keys(f)) {
-		out = append(out, fmt.Sprintf("%s at %s", name, strings.Join(f[name], ", ")))
+	for b, addrs := range f {
+		out = append(out, fmt.Sprintf("%s at %s", b.id, strings.Join(addrs, ", ")))
 	}
+	slices.Sort(out)
 	return strings.Join(out, "; ")
+}
+
+// Routed is what a node's routes say about the stores.
+type Routed struct {
+	ClusterID, Set string
+	// Stores has the addresses of the node's own Set, and Others those of all other Sets.
+	Stores, Others []string
 }
 
 func (s *Session) watchBootstrapIDs(ctx context.Context) {
 	timeout := bootstrapPollTimeout
 	for ctx.Err() == nil {
 		began := time.Now()
-		stores := s.cfg.Stores
-		f, all := s.pollBootstrapIDs(ctx, stores, "", timeout)
-		if len(f) == 0 && s.cfg.RoutedStores != nil {
-			// Nobody has vouched for these addresses, so another cluster may have them by now.
-			clusterID, routed := s.cfg.RoutedStores()
-			if slices.ContainsFunc(routed, func(addr string) bool { return !slices.Contains(s.cfg.Stores, addr) }) {
-				stores = routed
-				f, all = s.pollBootstrapIDs(ctx, stores, clusterID, timeout)
-			}
-		}
+		stores, f, all := s.findStores(ctx, timeout)
 		if time.Since(began) >= timeout {
 			timeout = min(2*timeout, bootstrapPollTimeoutMax)
 		}
@@ -73,43 +82,72 @@ func (s *Session) watchBootstrapIDs(ctx context.Context) {
 	}
 }
 
-// pollBootstrapIDs asks the stores at once. If clusterID is not empty, a store of another cluster counts as silent.
-func (s *Session) pollBootstrapIDs(ctx context.Context, stores []string, clusterID string, timeout time.Duration) (f bootstrapIDs, all bool) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	type answer struct{ addr, name string }
-	answers := make(chan answer, len(stores))
-	for _, addr := range stores {
-		s.wg.Go(func() {
-			name := ""
-			if rep, err := s.queryBootstrapID(ctx, addr); err == nil && (clusterID == "" || rep.ClusterId == clusterID) {
-				name = nameOf(rep.ClusterId, rep.Founding)
-			}
-			answers <- answer{addr, name}
-		})
+// othersAskedMax limits the stores of other Sets that a node asks for the addresses of its own.
+const othersAskedMax = 16
+
+// findStores polls the stores in the settings. If none of them answers, they may have been replaced, so it polls those
+// in the routes, and then those that the other Sets know. It returns the addresses of the last poll, and whether all
+// of them have answered.
+func (s *Session) findStores(ctx context.Context, timeout time.Duration) (stores []string, f bootstrapIDs, all bool) {
+	stores = s.cfg.Stores
+	f, all = s.pollBootstrapIDs(ctx, stores, nil, timeout)
+	if len(f) > 0 || s.cfg.Routed == nil {
+		return stores, f, all
 	}
-	f, all = bootstrapIDs{}, true
-	for range stores {
-		if a := <-answers; a.name != "" {
-			f[a.name] = append(f[a.name], a.addr)
-		} else {
-			all = false
+	routed := s.cfg.Routed()
+	pollIfNew := func(addrs []string) {
+		if slices.ContainsFunc(addrs, func(addr string) bool { return !slices.Contains(stores, addr) }) {
+			stores = addrs
+			f, all = s.pollBootstrapIDs(ctx, stores, &routed, timeout)
 		}
 	}
-	for _, at := range f {
-		slices.Sort(at)
+	if pollIfNew(routed.Stores); len(f) == 0 {
+		var told []string
+		others := routed.Others[:min(len(routed.Others), othersAskedMax)]
+		for _, rep := range s.askStores(ctx, others, &seqpb.FoundingRequest{StoresOf: routed.Set}, timeout) {
+			if rep.GetClusterId() == routed.ClusterID {
+				told = append(told, rep.GetStores()...)
+			}
+		}
+		pollIfNew(slices.Compact(slices.Sorted(slices.Values(told))))
+	}
+	return stores, f, all
+}
+
+// pollBootstrapIDs asks the stores for their bootstrap IDs. Nobody has vouched for an address that is not from the
+// settings, and another cluster or Set may have it by now. If only is not nil, such a store counts as silent.
+func (s *Session) pollBootstrapIDs(ctx context.Context, stores []string, only *Routed, timeout time.Duration) (f bootstrapIDs, all bool) {
+	f, all = bootstrapIDs{}, true
+	for i, rep := range s.askStores(ctx, stores, &seqpb.FoundingRequest{}, timeout) {
+		b := bootstrapOf(rep.GetClusterId(), rep.GetSet(), rep.GetFounding())
+		if b.id == "" || only != nil && (b.cluster != only.ClusterID || b.set != only.Set) {
+			all = false
+			continue
+		}
+		f[b] = append(f[b], stores[i])
 	}
 	return f, all
 }
 
-func (s *Session) queryBootstrapID(ctx context.Context, addr string) (*seqpb.FoundingReply, error) {
-	conn, err := s.cfg.Dial(addr)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	return conn.Founding(ctx, &seqpb.FoundingRequest{})
+// askStores asks the stores at once. The reply of a store that does not answer is nil.
+func (s *Session) askStores(ctx context.Context, stores []string, q *seqpb.FoundingRequest, timeout time.Duration) []*seqpb.FoundingReply {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return notify.Parallel(stores, func(addr string) *seqpb.FoundingReply {
+		conn, err := s.cfg.Dial(addr)
+		if err != nil {
+			return nil
+		}
+		defer conn.Close()
+		if rep, err := conn.Founding(ctx, q); err == nil {
+			return rep
+		}
+		return nil
+	})
 }
+
+// own returns the bootstrap to which the session belongs.
+func (m *machine) own() bootstrap { return bootstrapOf(m.id.ClusterID, m.set, m.id.BootstrapID) }
 
 // handleBootstrapIDs checks that the stores report the same bootstrap ID. The session connects to a
 // leader only after this check passes.
@@ -117,12 +155,18 @@ func (s *Session) queryBootstrapID(ctx context.Context, addr string) (*seqpb.Fou
 // A new session requires all replies to agree. An existing session needs only a majority of the
 // stores to report its own ID, so that one misconfigured store does not stop the Set.
 func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action {
-	own, contested := nameOf(m.id.ClusterID, m.id.BootstrapID), m.contested
+	contested := m.contested
 	m.contested = nil
+	for b := range f {
+		if b.id == m.own().id {
+			m.set = b.set
+		}
+	}
+	own := m.own()
 	m.dropSuperseded(f)
 	// A rejection needs no remedy if it came from a store that missed a recovery, or from a recovered
 	// one. Without replies that cannot be told, and the next rejection starts another poll.
-	if status.Recovered(own) || len(f) == 0 {
+	if status.Recovered(own.id) || len(f) == 0 {
 		contested = nil
 	}
 	one := len(f) == 1
@@ -132,13 +176,13 @@ func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action
 		return nil
 	case len(f) == 0:
 		// No store replied, so keep the result of the previous bootstrap ID check.
-	case own == "" && one, own != "" && ownPrevails:
+	case own.id == "" && one, own.id != "" && ownPrevails:
 		if m.barred {
 			m.barred, m.phase = false, checkingBootstrap
 		}
-	case one && (m.lineage.Superseded(own) || status.MayHaveReplaced(slices.Collect(maps.Keys(f))[0], own)):
+	case one && m.superseded(own):
 		// A recovery advances every counter past this node's numbers, so its arena is not needed.
-		return m.forget(now, fmt.Sprintf("the Set was recovered: its stores have bootstrap ID %v, the session had %s", f, own))
+		return m.forget(now, fmt.Sprintf("the Set was recovered: its stores have bootstrap ID %v, the session had %s", f, own.id))
 	case one:
 		return []action{outlived{ids: f}}
 	default:
@@ -159,12 +203,23 @@ func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action
 // that this node has seen, because the recovered stores may be absent from this poll.
 func (m *machine) dropSuperseded(f bootstrapIDs) {
 	if m.bugs.ForgetRecoveries {
-		m.lineage = status.Lineage{}
+		m.recoveries = nil
 	}
-	for id := range f {
-		m.lineage.Note(id)
+	for b := range f {
+		m.note(b)
 	}
-	maps.DeleteFunc(f, func(id string, _ []string) bool { return m.lineage.Superseded(id) })
+	maps.DeleteFunc(f, func(b bootstrap, _ []string) bool { return m.superseded(b) })
+}
+
+// note remembers a bootstrap if it is from a recovery.
+func (m *machine) note(b bootstrap) {
+	if status.Recovered(b.id) && !slices.Contains(m.recoveries, b) {
+		m.recoveries = append(m.recoveries, b)
+	}
+}
+
+func (m *machine) superseded(b bootstrap) bool {
+	return slices.ContainsFunc(m.recoveries, func(r bootstrap) bool { return r.supersedes(b) })
 }
 
 // suspend revokes the lease and stops serving until the stores report acceptable bootstrap IDs.
@@ -179,6 +234,6 @@ func (m *machine) suspend(now time.Duration, why string) []action {
 // wiped and bootstrapped again.
 func (m *machine) forget(now time.Duration, why string) []action {
 	out := m.lose(why)
-	m.id, m.barred = Identity{}, false
+	m.id, m.set, m.barred = Identity{}, "", false
 	return append(out, m.leaveStream(now)...)
 }

@@ -76,6 +76,11 @@ func TestNodeNeverReturnsToStoresThatMissedARecovery(t *testing.T) {
 		p.expect(p.handleBootstrapIDs("", "", ""), "")
 		p.expect(p.handleBootstrapIDs(recovered, "", ""), "lost, disconnect, connect s3")
 	})
+	t.Run("the recovery had no backup", func(t *testing.T) {
+		p := newHarness(t, Identity{ClusterID: "id", BootstrapID: "one", Session: 7, Incarnation: 3})
+		unrelated := status.Successor("other", time.Unix(1_800_000_000, 0))
+		p.expect(p.handleBootstrapIDs("one", "one", unrelated), "lost, disconnect, connect s1")
+	})
 	t.Run("it learns of the recovery from its arena", func(t *testing.T) {
 		p := newHarness(t, Identity{ClusterID: "id", BootstrapID: recovered, Session: 7, Incarnation: 3})
 		p.expect(p.handleBootstrapIDs("one", "one", ""), "connect s1")
@@ -83,4 +88,13 @@ func TestNodeNeverReturnsToStoresThatMissedARecovery(t *testing.T) {
 		p.expect(p.refuse(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, ""), "disconnect, connect s2, checkBootstrapIDs")
 		p.expect(p.handleBootstrapIDs("one", "one", ""), "")
 	})
+}
+
+func TestTheRecoveryOfAnotherSetOrClusterSupersedesNothing(t *testing.T) {
+	recovered := status.Successor("other", time.Unix(1_800_000_000, 0))
+	for _, stranger := range []bootstrap{{"id", "s2", recovered}, {"another", "s1", recovered}} {
+		p := newHarness(t, Identity{ClusterID: "id", BootstrapID: "one", Session: 7, Incarnation: 3})
+		p.expect(p.m.handleBootstrapIDs(p.now, bootstrapIDs{{"id", "s1", "one"}: {"s1", "s2"}, stranger: {"s3"}}), "connect s1")
+		p.expect(p.opened(), "hello 7/3")
+	}
 }

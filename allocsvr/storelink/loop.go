@@ -185,7 +185,7 @@ func (l *loop) execute(acts []action) {
 }
 
 func (l *loop) outlived(f bootstrapIDs) {
-	now, was := l.s.cfg.Clock.Now(), nameOf(l.m.id.ClusterID, l.m.id.BootstrapID)
+	now, was := l.s.cfg.Clock.Now(), l.m.own().id
 	if err := l.s.cfg.Handler.Outlived(f.String()); err != nil {
 		l.execute(l.m.suspend(now, err.Error()))
 		return

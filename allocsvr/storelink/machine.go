@@ -9,7 +9,6 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/lease"
-	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -127,8 +126,11 @@ type machine struct {
 	// The error from a store that rejected this node's cluster ID or bootstrap ID. It is reported
 	// only after all stores have been asked for their IDs.
 	contested *RefusedError
-	// lineage holds the recoveries that this node knows of, from its arena and from the stores.
-	lineage status.Lineage
+	// set is the name of the session's Set, once a store has told it.
+	set string
+	// recoveries lists the recoveries that this node knows of, from its arena and from the stores. The node never
+	// returns to a bootstrap that one of them has superseded.
+	recoveries []bootstrap
 
 	phase phase
 	// gen identifies the current stream. Events from earlier streams are ignored.
@@ -180,7 +182,7 @@ func newMachine(peer Peer, stores []string, id Identity, bugs lease.Bugs, jitter
 		jitter = func(d time.Duration) time.Duration { return d }
 	}
 	m := &machine{peer: peer, stores: slices.Clone(stores), jitter: jitter, id: id, bugs: bugs, ttl: lease.DefaultTTL}
-	m.lineage.Note(id.BootstrapID)
+	m.note(m.own())
 	return m
 }
 
@@ -400,8 +402,8 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome, version uint32) [
 		return m.leaveStream(now)
 	}
 	// A new session names no bootstrap ID in its hello, so stores that missed a recovery accept it.
-	m.lineage.Note(w.Founding)
-	if m.lineage.Superseded(nameOf(w.ClusterId, w.Founding)) {
+	theirs := bootstrapOf(w.ClusterId, w.Set, w.Founding)
+	if m.note(theirs); m.superseded(theirs) {
 		return m.leaveStream(now)
 	}
 	var out []action
@@ -413,7 +415,7 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome, version uint32) [
 		return append(out, m.decline(now, w, err)...)
 	}
 	m.id = Identity{ClusterID: w.ClusterId, BootstrapID: w.Founding, Session: terms.SessionID(w.Session), Incarnation: terms.Incarnation(w.Incarnation), Pass: string(w.Pass)}
-	m.phase = attached
+	m.set, m.phase = w.Set, attached
 	m.tries, m.rests, m.timeouts = 0, 0, 0
 	m.gotRefusal = false
 	m.directive = 0

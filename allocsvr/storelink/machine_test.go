@@ -65,7 +65,8 @@ func (p *harness) handleBootstrapIDs(names ...string) []action {
 	f := bootstrapIDs{}
 	for i, name := range names {
 		if name != "" {
-			f[name] = append(f[name], p.m.stores[i%len(p.m.stores)])
+			b := bootstrap{cluster: "id", id: name}
+			f[b] = append(f[b], p.m.stores[i%len(p.m.stores)])
 		}
 	}
 	return p.m.handleBootstrapIDs(p.now, f)

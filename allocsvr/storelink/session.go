@@ -47,10 +47,9 @@ type DialStore func(addr string) (StoreConn, error)
 type Config struct {
 	Peer   Peer
 	Stores []string
-	// RoutedStores, if it is set, returns the cluster ID and the Set's stores according to the node's routes. The
-	// session uses those stores while none of Stores answers, because they may have replaced them.
-	RoutedStores func() (clusterID string, addrs []string)
-	Dial         DialStore
+	// Routed, if it is set, leads the session to its Set while none of Stores answers.
+	Routed func() Routed
+	Dial   DialStore
 	// Resume identifies an existing session to continue. If its session ID is 0, a new session is
 	// registered.
 	Resume Identity

@@ -186,7 +186,7 @@ func (c *Cluster) startAllocSlowly(id string, slow time.Duration, abort <-chan s
 		h.region = region.NewHeap(id, 0)
 		h.boot++
 	}
-	stores := rpcAddrs(h.set.machines)
+	stores := rpcAddrs(h.set.listed)
 	if c.opt.Bugs.AskOneStore {
 		i := slices.Index(h.set.allocs, id)
 		stores = stores[i : i+1]

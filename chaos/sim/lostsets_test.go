@@ -234,9 +234,7 @@ func (p *play) loseSet(set *simSet) {
 	p.crashStore(set.stores[0], true)
 	time.Sleep(swapTime)
 	p.net.Hook(nil)
-	p.ownership.mu.Lock()
-	defer p.ownership.mu.Unlock()
-	delete(p.ownership.authority, set.name)
+	p.forgetAuthority(set)
 }
 
 // expectMigrated waits until no Set has a trace of a migration, and then uses the keys in their target.

@@ -117,7 +117,7 @@ func runPlay(t *testing.T, seed uint64, tr trap, bugs Bugs) []string {
 		if c.ownership != nil {
 			c.ownership.addKey(uidKey(one))
 		}
-		for _, id := range c.storeIDs {
+		for _, id := range c.allMembers() {
 			c.startStore(id)
 		}
 		for _, id := range c.firstAllocs() {

@@ -15,8 +15,8 @@ import (
 )
 
 // injectRecover loses a Set's quorum, and recovers the Set from one store that lags behind, as seqsvr
-// recover does. The other members then return with their old data and elect a leader, while the
-// AllocSvrs cannot reach the recovered store. At last they are wiped and added again.
+// recover does. The other members then return with their old data and elect a leader, while neither they nor the
+// AllocSvrs can reach the recovered store. At last they are wiped and added again.
 func injectRecover(x *nemesis) bool {
 	c, set := x.c, x.set()
 	pick, lag, stall := x.r.Below(c.opt.Stores), x.r.Between(0, 3*time.Second), x.r.Between(2*time.Second, 8*time.Second)
@@ -53,12 +53,13 @@ func injectRecover(x *nemesis) bool {
 }
 
 // returnOldMembers runs stores with data from before a recovery for the given time, during which the
-// recovered store does not answer the AllocSvrs.
+// recovered store does not answer the AllocSvrs, and cannot stop those stores.
 func (x *nemesis) returnOldMembers(set *simSet, recovered string, old []string, d time.Duration) {
 	c := x.c
 	for _, id := range set.allocs {
 		c.net.Cut(id, rpcAddr(recovered))
 	}
+	c.cutOff(recovered, old, bothWays)
 	for _, id := range old {
 		c.mu.Lock()
 		c.stores[id].standalone = true
@@ -72,6 +73,7 @@ func (x *nemesis) returnOldMembers(set *simSet, recovered string, old []string, 
 	for _, id := range set.allocs {
 		c.net.Heal(id, rpcAddr(recovered))
 	}
+	eachLink(c.net.Heal, []string{recovered}, old)
 	time.Sleep(swapTime)
 }
 
@@ -122,9 +124,15 @@ func (c *Cluster) recoverOnWith(id string, reconcile func(*state.Meta) *state.Me
 		c.owners.rewound(c.setOf(id).name, 0)
 	}
 	plan := recovery.Rebuild{
-		Backup: path, Meta: summary.Meta, Supersedes: summary.Meta.Genesis.BootstrapID,
-		Self:    state.StoreNode{ID: id, RaftAddr: raftAddr(id), RPCAddr: rpcAddr(id)},
+		Backup: path, Meta: summary.Meta, Self: state.StoreNode{ID: id, RaftAddr: raftAddr(id), RPCAddr: rpcAddr(id)},
 		Reopens: []recovery.Reopen{{TimeMS: time.Now().UnixMilli(), Margin: margin}},
+	}
+	for _, set := range c.sets {
+		if set != c.setOf(id) {
+			c.inspect(set, func(st *state.State) {
+				plan.Predecessors.Survivors = append(plan.Predecessors.Survivors, new(st.Clone()))
+			})
+		}
 	}
 	change(&plan)
 	return plan.Build(string(rebuilt))

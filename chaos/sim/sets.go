@@ -14,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
-	"github.com/seqsvr/seqsvr/storesvr/moves"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -27,6 +26,8 @@ type simSet struct {
 	// The stores field lists the Raft group's current members. The slice is never modified in
 	// place.
 	stores []string
+	// The listed field has the machines that the settings of other nodes name when those start.
+	listed []string
 	// restored is set once the operator has reopened or recovered the Set. Cluster.mu guards it.
 	restored bool
 }
@@ -55,7 +56,7 @@ func newSet(i int, opt Options) *simSet {
 	for n := range opt.Stores + opt.SpareStores {
 		set.machines = append(set.machines, fmt.Sprintf("%s%d", store, n+1))
 	}
-	set.stores = set.machines[:opt.Stores:opt.Stores]
+	set.stores, set.listed = set.machines[:opt.Stores:opt.Stores], set.machines
 	for n := range opt.Allocs + opt.Spares {
 		set.allocs = append(set.allocs, fmt.Sprintf("%s%d", alloc, n+1))
 	}
@@ -85,12 +86,11 @@ func (c *Cluster) setOf(host string) *simSet {
 	return c.allocs[host].set
 }
 
-func (c *Cluster) configureMultiSet(cfg *storesvr.Config, h *storeHost, p *network.Process) {
+func (c *Cluster) configureMultiSet(cfg *storesvr.Config, h *storeHost) {
 	if h.set != c.sets[0] {
-		cfg.Directory = rpcAddrs(c.sets[0].machines)
+		cfg.Directory = rpcAddrs(c.sets[0].listed)
 	}
 	cfg.PartKeys, cfg.FreezeTimeout = c.opt.PartKeys, c.opt.FreezeTimeout
-	cfg.DialSets = func(addr string) (moves.Conn, error) { return network.SetsConn(c.net.Dial(p, addr)), nil }
 }
 
 func (c *Cluster) registerSets() {

@@ -10,6 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
+	"github.com/seqsvr/seqsvr/storesvr/moves"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -94,9 +95,10 @@ func (c *Cluster) tryStore(id string) error {
 		Clock: h.clock, Logger: journal.Logger(c.events, id), Bugs: c.opt.Bugs.Store,
 		Probe:     func(ctx context.Context, _, addr string) error { return c.net.Probe(ctx, p, addr, clusterID) },
 		DialAdmin: func(addr string) (admin.Conn, error) { return network.AdminConn(c.net.Dial(p, addr)), nil },
+		DialSets:  func(addr string) (moves.Conn, error) { return network.SetsConn(c.net.Dial(p, addr)), nil },
 	}
 	if len(c.sets) > 1 {
-		c.configureMultiSet(&cfg, h, p)
+		c.configureMultiSet(&cfg, h)
 	}
 	storage, err := c.openStorage(h, cfg)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"pgregory.net/rapid"
@@ -15,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/health"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/answers"
 )
 
@@ -182,7 +184,8 @@ func (m *model) recoverAfterMove() {
 	m.loseAndRecover()
 }
 
-// loseAndRecover leaves the AllocSvrs and the client running.
+// loseAndRecover leaves the AllocSvrs and the client running. The Set may return at another address, and its old machine
+// then keeps its data.
 func (m *model) loseAndRecover() {
 	set, flags := rapid.SampledFrom([]string{"s1", "s2"}).Draw(m.t, "set"), m.drawMargin()
 	for _, k := range m.keys {
@@ -193,14 +196,48 @@ func (m *model) loseAndRecover() {
 	if m.request != nil {
 		m.request.committed = false
 	}
-	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error {
+	recoverIn := func(dir string) error {
 		m.must(os.RemoveAll(dir))
 		said, err := recoverDir(m.ctx, set, dir, flags+" --backup "+m.backups)
 		m.t.Log(said)
 		return err
-	}))
+	}
+	if rapid.Bool().Draw(m.t, "same address") {
+		m.must(m.cluster.RestartStores(m.ctx, set, recoverIn))
+	} else {
+		old, err := m.cluster.MoveStore(set, m.path("old"), recoverIn)
+		m.must(err)
+		m.oldMachines = append(m.oldMachines, old)
+	}
 	m.awaitOpen()
 	m.replaceGenerators()
+	if len(m.oldMachines) > 0 && rapid.Bool().Draw(m.t, "old machine returns") {
+		m.bootOldMachine()
+	}
+	if len(m.oldMachines) > 0 { // The next recovery finds the other Set through the backups.
+		m.backup()
+	}
+}
+
+// bootOldMachine starts a store that a recovery has left behind. It must stop by itself, or not start.
+func (m *model) bootOldMachine() {
+	if len(m.oldMachines) == 0 {
+		m.t.Skip("no Set has moved")
+	}
+	old, err := m.oldMachines[rapid.IntRange(0, len(m.oldMachines)-1).Draw(m.t, "machine")]()
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return // Another test has got the port.
+	}
+	if err == nil {
+		defer old.Kill()
+		select {
+		case err = <-old.Failed():
+		case <-time.After(modelTimeout):
+		}
+	}
+	if !errors.Is(err, node.ErrRefused) {
+		m.t.Fatalf("the old machine was not refused: %v", err)
+	}
 }
 
 func (m *model) merge() {

@@ -86,6 +86,7 @@ var rules = withOperations(map[string]Rule{
 	"rpc Sets/Export":     {Node, Any},
 	"rpc Sets/PartState":  {Node, Any},
 	"rpc Sets/Verdict":    {Node, Any},
+	"rpc Sets/Announce":   {Node, Any},
 	"rpc Peer/TakeWindow": {Node, Any},
 	"rpc Peer/GoOnAnew":   {Node, Any},
 

@@ -4,24 +4,45 @@ import (
 	"cmp"
 	"crypto/rand"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// A Set gets a unique bootstrap ID when it is created. Disaster recovery replaces that ID with
-// TIMESTAMP-RANDOM~ORIGINAL_ID. The timestamp orders recoveries, and the original ID lets a store
-// that missed the recovery recognize its Set.
-const lineageSeparator = "~"
+// A Set gets the bootstrap ID TIME-RANDOM when it is created. Disaster recovery replaces that ID with
+// TIME-RANDOM~ORIGINAL_ID. The times order the bootstraps and recoveries of one Set, and the original ID shows
+// which copies of its data have a common history.
+const (
+	lineageSeparator = "~"
+	timeDigits       = 15
+)
 
-// Successor returns the bootstrap ID that replaces the given one after a disaster recovery.
-func Successor(previous string, now time.Time) string {
-	var sequence int64
-	if Recovered(previous) {
-		_, _ = fmt.Sscanf(previous, "%d-", &sequence)
+// NewBootstrapID returns the bootstrap ID of a Set that is created now.
+func NewBootstrapID(now time.Time) string {
+	return fmt.Sprintf("%0*d-%.16s", timeDigits, now.UnixMilli(), rand.Text())
+}
+
+// Successor returns the bootstrap ID that a disaster recovery gives to a Set whose data has the ID previous. The
+// result supersedes that ID and all the others, even if the clock was set back.
+func Successor(previous string, now time.Time, others ...string) string {
+	ms := max(now.UnixMilli(), issuedMS(previous)+1)
+	for _, id := range others {
+		ms = max(ms, issuedMS(id)+1)
 	}
-	return fmt.Sprintf("%015d-%.10s%s%s", max(sequence+1, now.UnixMilli()), rand.Text(), lineageSeparator, origin(previous))
+	return fmt.Sprintf("%0*d-%.10s%s%s", timeDigits, ms, rand.Text(), lineageSeparator, origin(previous))
+}
+
+// issuedMS returns the time in a bootstrap ID. A Set that was created by a release up to 0.15.0 has a UUID instead,
+// which counts as the earliest time.
+func issuedMS(id string) int64 {
+	digits, _, _ := strings.Cut(id, "-")
+	ms, err := strconv.ParseInt(digits, 10, 64)
+	if err != nil || len(digits) != timeDigits {
+		return 0
+	}
+	return ms
 }
 
 func origin(id string) string { return id[strings.Index(id, lineageSeparator)+1:] }
@@ -29,44 +50,13 @@ func origin(id string) string { return id[strings.Index(id, lineageSeparator)+1:
 // Recovered reports whether a bootstrap ID was assigned by a disaster recovery.
 func Recovered(id string) bool { return strings.Contains(id, lineageSeparator) }
 
-// Supersedes reports whether two bootstrap IDs belong to the same Set and the first is newer. A Set
-// gets a new bootstrap ID with each disaster recovery.
+// Supersedes reports whether the first bootstrap ID is from a recovery that is later than the second. The caller must
+// know that both belong to the same Set of the same cluster.
+//
+// Only a recovery supersedes. A Set that has restarted empty has a later ID too, but its old disks may return.
 func Supersedes(id, old string) bool {
-	return Recovered(id) && origin(id) == origin(old) && (!Recovered(old) || id > old)
+	return Recovered(id) && old != "" && cmp.Or(cmp.Compare(issuedMS(id), issuedMS(old)), strings.Compare(id, old)) > 0
 }
-
-// unknownOriginPrefix marks a Set that was recovered without any of its data, which held its bootstrap ID.
-const unknownOriginPrefix = "unknown-"
-
-// UnknownOrigin returns an ID that stands for the lost one of such a Set.
-func UnknownOrigin() string { return unknownOriginPrefix + rand.Text() }
-
-// MayHaveReplaced reports whether a recovery has given a Set the first ID, and the loss of all data makes it impossible
-// to tell whether the Set had the second.
-func MayHaveReplaced(id, old string) bool {
-	return Recovered(id) && (strings.HasPrefix(origin(id), unknownOriginPrefix) || strings.HasPrefix(origin(old), unknownOriginPrefix))
-}
-
-// Lineage remembers the recoveries that a node has heard of, so that it never returns to a
-// bootstrap that one of them replaced. The zero value knows of none.
-type Lineage struct {
-	// newest maps each original bootstrap ID to the ID of its latest recovery.
-	newest map[string]string
-}
-
-// Note records a bootstrap ID.
-func (l *Lineage) Note(id string) {
-	if !Recovered(id) || l.Superseded(id) {
-		return
-	}
-	if l.newest == nil {
-		l.newest = map[string]string{}
-	}
-	l.newest[origin(id)] = id
-}
-
-// Superseded reports whether a recorded ID supersedes the given one.
-func (l *Lineage) Superseded(id string) bool { return Supersedes(l.newest[origin(id)], id) }
 
 // Progress places a copy of a Set's data, such as a backup or a store's directory, in the Set's
 // history. It involves no clock. A newer copy can have lower counters, if it stems from a recovery from
@@ -101,7 +91,7 @@ func (p Progress) Related(other Progress) bool {
 func (p Progress) NewerThan(other Progress) bool {
 	switch {
 	case p.BootstrapID != other.BootstrapID:
-		return Supersedes(p.BootstrapID, other.BootstrapID)
+		return p.Related(other) && Supersedes(p.BootstrapID, other.BootstrapID)
 	case p.Floor != other.Floor:
 		return p.Floor > other.Floor
 	}

@@ -46,6 +46,9 @@ type Identity struct {
 	// Discard, if not empty, is the reason why the next start must quarantine the data files and
 	// fetch the state from the other stores.
 	Discard string `json:"discard,omitempty"`
+	// SupersededBy is the bootstrap ID of a recovery that the Set has had without this store. The store
+	// then never starts again, because it could not learn that a second time if it reached nobody.
+	SupersededBy string `json:"superseded_by,omitempty"`
 	// Followed is set once the node has received data from a leader. From then on, the leader may
 	// have relied on this node's copy to commit an entry.
 	Followed bool `json:"followed,omitempty"`

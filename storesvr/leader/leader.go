@@ -63,6 +63,9 @@ type Config struct {
 	// NewerBackup returns why the Set must close if a backup is newer than its data, and otherwise "". While
 	// the answer is unknown, whyUnknown says why, and this store does not serve. It must not block.
 	NewerBackup func() (reason, whyUnknown string)
+	// AskOtherSets runs before the first leader after a stop of all stores serves. If it returns an error, the leader
+	// does not serve, and calls it again.
+	AskOtherSets func(context.Context, *zap.Logger) error
 }
 
 // Duty is a background task that runs while this node is the leader. It must return when ctx ends.
@@ -193,7 +196,7 @@ func (l *Leader) Address() string {
 
 // Founding returns the bootstrap ID of this store's Set. Any store can serve the call, but only the
 // leader includes the member list.
-func (l *Leader) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
+func (l *Leader) Founding(_ context.Context, q *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
 	rep := &seqpb.FoundingReply{Node: l.cfg.Self.ID, RaftAddr: l.cfg.Self.RaftAddr, HasLog: len(l.group.Members()) > 0}
 	if raft := l.group.Status(); raft.Leads {
 		rep.Members = &seqpb.MemberList{Term: raft.Term}
@@ -208,6 +211,8 @@ func (l *Leader) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.Found
 		if g := &st.Meta.Genesis; g.Sections != 0 {
 			rep.ClusterId, rep.Set, rep.Founding = g.ClusterID, g.Set, g.BootstrapID
 		}
+		other, _ := st.Published.Info(q.GetStoresOf())
+		rep.Stores = other.Stores
 	})
 	return rep, err
 }

@@ -75,8 +75,14 @@ func (t *term) prepare() bool {
 			return false
 		}
 	}
-	if bootstrapped && !interrupted && !t.awaitEvidence() {
-		return false
+	if bootstrapped && !interrupted && !l.group.Verified() {
+		if !t.awaitEvidence() {
+			return false
+		}
+		if err := l.cfg.AskOtherSets(t.ctx, t.log); err != nil {
+			t.log.Warn("not serving, because another Set knows more than this one", zap.Error(err))
+			return false
+		}
 	}
 	if err := t.markStopped(); err != nil {
 		t.log.Warn("the sessions of stopped nodes could not be marked", zap.Error(err))

@@ -43,21 +43,26 @@ func (l *Leader) checkHello(h *seqpb.Hello) error {
 	return nil
 }
 
-// otherSetsWait is how long a Set accepts no AllocSvr after a recovery. Its data may predate a
+// otherSetsWait is the least time for which a Set accepts no AllocSvr after a recovery. Its data may predate a
 // migration, and it is closed once it is in contact with the other side (see
 // moves/staleranges.go). The wait lets that happen before any number is issued. It is long enough
 // for another Set to try three addresses of the directory.
 const otherSetsWait = 5 * time.Second
 
-// justRecovered reports whether the state is as seqsvr recover leaves it: one store, and no AllocSvr.
-func justRecovered(m *state.Meta) bool {
-	return status.Recovered(m.Genesis.BootstrapID) && len(m.Stores) == 1 && len(m.Sessions) == 0
+// waitAfterRecovery returns how long the leader accepts no AllocSvr. It is 0 unless the Set was recovered, and has had
+// no AllocSvr since. The Set's old machines may be running. They stop when this leader tells them, which can take a
+// second, and the leases that they have granted must end before this Set serves.
+func waitAfterRecovery(m *state.Meta) time.Duration {
+	if !status.Recovered(m.Genesis.BootstrapID) || len(m.Sessions)+len(m.Ended) > 0 {
+		return 0
+	}
+	return max(otherSetsWait, m.LeaseMax+time.Second)
 }
 
 // attach registers a new session or resumes an existing one, and creates the session's stream.
 func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*stream, *seqpb.Welcome, error) {
 	if t.admitFrom != 0 && at < t.admitFrom {
-		return nil, nil, refused(seqpb.RefusalCode_REFUSAL_NOT_READY, "the Set was recovered, and waits %v for Sets that its data may not know", otherSetsWait)
+		return nil, nil, refused(seqpb.RefusalCode_REFUSAL_NOT_READY, "the Set was recovered, and waits a few seconds for the other Sets and its old machines")
 	}
 	t.mu.Lock()
 	if t.greeting[h.Node] {

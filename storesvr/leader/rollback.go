@@ -32,7 +32,7 @@ func (t *term) awaitEvidence() bool {
 			wait = st.Lease
 		}
 	}
-	if t.l.group.Verified() || t.l.group.Read(look) != nil || !open || wait == 0 {
+	if t.l.group.Read(look) != nil || !open || wait == 0 {
 		return true
 	}
 	t.log.Info("leading after a stop of all stores, but not serving until the AllocSvrs have checked the data", zap.Duration("for", wait))

@@ -94,7 +94,7 @@ type term struct {
 	// returnBy is the deadline for AllocSvrs to reconnect after a restart and regain their
 	// sections. It is 0 if no session existed when this node became the leader.
 	returnBy time.Duration
-	// admitFrom is when the leader begins to accept AllocSvrs; see otherSetsWait. It is constant once
+	// admitFrom is when the leader begins to accept AllocSvrs; see waitAfterRecovery. It is constant once
 	// the term is ready.
 	admitFrom time.Duration
 	// uncleanSince holds when the settler first saw each unclean epoch.
@@ -170,8 +170,8 @@ func (t *term) run() {
 		if len(st.Meta.Sessions) > 0 {
 			t.returnBy = t.l.cfg.Clock.Now() + returnWait
 		}
-		if justRecovered(&st.Meta) {
-			t.admitFrom = t.l.cfg.Clock.Now() + otherSetsWait
+		if wait := waitAfterRecovery(&st.Meta); wait > 0 {
+			t.admitFrom = t.l.cfg.Clock.Now() + wait
 		}
 	})
 	t.book.Lead(t.l.cfg.Clock.Now())

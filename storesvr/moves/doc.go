@@ -17,6 +17,8 @@
 //     Chunks committed earlier stay with the target, even if they are lost with it.
 //   - A migration ends after either Set has lost its data and was recovered (restored.go).
 //
+// The Sets also tell each other where they are, and stop the stores that have missed a recovery (announce.go).
+//
 // Start reading at moves.go, then driver.go. Other Sets call into service.go. Package
 // storesvr/state defines the effect of each command, and package sets implements the directory.
 package moves

@@ -60,7 +60,7 @@ func (d *driver) driveMoves() {
 func (d *driver) housekeeping() {
 	ended := map[string]sets.MoveID{}
 	for notify.Pause(d.ctx, homeEvery) {
-		d.publishStores()
+		d.publishStores(d.svc.group.ClusterVersion())
 		d.endMoves(ended)
 	}
 }

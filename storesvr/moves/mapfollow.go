@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -30,13 +31,13 @@ func (d *driver) followMap() {
 		if down || !recoveryReported {
 			wait = 0
 		}
-		err := d.pollDirectory(wait)
+		version, err := d.pollDirectory(wait)
 		if err == nil && !recoveryReported {
 			err = d.reportRecovery()
 			recoveryReported = err == nil
 		}
 		if err == nil {
-			d.publishStores()
+			d.publishStores(version)
 			if down {
 				d.log.Info("the directory answers again")
 			}
@@ -51,32 +52,38 @@ func (d *driver) followMap() {
 	}
 }
 
-func (d *driver) pollDirectory(wait time.Duration) error {
+// pollDirectory caches the directory's map and users if they are newer, and returns its cluster version.
+func (d *driver) pollDirectory(wait time.Duration) (version uint32, err error) {
 	svc := d.svc
-	var q seqpb.DirectoryRequest
+	q := seqpb.DirectoryRequest{MaxVersion: state.MaxVersion, Cluster: svc.cfg.Cluster, Set: svc.cfg.Set, WaitMs: uint32(wait.Milliseconds())}
 	if err := svc.group.Read(func(st *state.State) {
 		m := &st.Meta
-		q = seqpb.DirectoryRequest{MaxVersion: state.MaxVersion, Cluster: m.Genesis.Cluster, ClusterId: m.Genesis.ClusterID, WaitVersion: m.Published.Map.Version, WaitMs: uint32(wait.Milliseconds()), UsersVersion: m.Users.Version}
+		q.ClusterId, q.WaitVersion, q.UsersVersion = m.Genesis.ClusterID, m.Published.Map.Version, m.Users.Version
+		q.DirectorySet, q.DirectoryBootstrapId = m.Published.Home, svc.latestBootstrapID(m, m.Published.Home)
 	}); err != nil {
-		return err
+		return 0, err
 	}
 	rep, p, err := d.askDirectory(&q)
 	if err != nil {
-		return err
+		return 0, err
+	}
+	own, _ := p.Info(q.Set)
+	if err := svc.group.StopIfSuperseded(rep.ClusterId, q.Set, own.Recovery); err != nil {
+		return 0, err
 	}
 	if err := d.checkRanges(&q, p); err != nil {
-		return err
+		return 0, err
 	}
 	if p.Map.Version > q.WaitVersion {
 		if _, err := svc.group.Propose(d.ctx, state.PutMap{Published: p}); err != nil {
-			return err
+			return 0, err
 		}
 	}
 	u, err := access.DecodeUsers(rep.Users)
 	if err == nil && u.Version > q.UsersVersion {
 		_, err = svc.group.Propose(d.ctx, state.PutUsers{Users: u})
 	}
-	return err
+	return rep.ClusterVersion, err
 }
 
 func (d *driver) askDirectory(q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, sets.Published, error) {
@@ -106,9 +113,10 @@ func (d *driver) reportRecovery() error {
 	return d.svc.Note(d.ctx, state.Note{Events: events})
 }
 
-// publishStores reports this Set's store addresses to the directory if they have changed. It does
-// nothing if this Set is not registered there yet, or is the cluster's only Set.
-func (d *driver) publishStores() {
+// publishStores reports this Set's store addresses and its recovery to the directory if they have changed. It does
+// nothing if this Set is not registered there yet, or is the cluster's only Set. The argument is the directory's
+// cluster version.
+func (d *driver) publishStores(version uint32) {
 	svc := d.svc
 	var home string
 	var c state.UpdateSet
@@ -117,8 +125,13 @@ func (d *driver) publishStores() {
 		m := &st.Meta
 		home = m.Published.Home
 		c = state.UpdateSet{Name: m.Genesis.Set, Stores: m.StoreAddresses()}
-		info, ok := m.Published.Info(c.Name)
-		differ = ok && len(m.Published.Sets) > 1 && len(c.Stores) > 0 && !sameAddresses(info.Stores, c.Stores)
+		if status.Recovered(m.Genesis.BootstrapID) && version >= state.RecordedRecoveryVersion {
+			c.Recovery = m.Genesis.BootstrapID
+		}
+		info, listed := m.Published.Info(c.Name)
+		// The directory would refuse a Set that has restarted empty since the recorded recovery.
+		news := c.Recovery > info.Recovery || c.Recovery == info.Recovery && !sameAddresses(info.Stores, c.Stores)
+		differ = listed && len(m.Published.Sets) > 1 && len(c.Stores) > 0 && news
 	})
 	if !differ {
 		return

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -57,6 +58,7 @@ type Conn interface {
 	Export(context.Context, *seqpb.ExportRequest) (*seqpb.ExportReply, error)
 	PartState(context.Context, *seqpb.PartStateRequest) (*seqpb.PartStateReply, error)
 	Verdict(context.Context, *seqpb.VerdictRequest) (*seqpb.VerdictReply, error)
+	Announce(context.Context, *seqpb.AnnounceRequest) (*seqpb.AnnounceReply, error)
 	Close() error
 }
 
@@ -73,6 +75,9 @@ type Service struct {
 	counts  Counts
 
 	driven sync.Map
+	// firstSet is the latest announcement of the first Set to this store. The Set map lacks it until this Set has
+	// found the first Set at the announced addresses.
+	firstSet atomic.Pointer[seqpb.AnnounceRequest]
 	// These semaphores limit the concurrent long polls and commands from other Sets.
 	setWaits, setCommands chan struct{}
 }
@@ -98,9 +103,9 @@ func New(ctx context.Context, cfg Config, g *raftnode.Group, l *leader.Leader) *
 // Close ends the connections to other Sets.
 func (svc *Service) Close() { svc.others.Close() }
 
-// Duties returns the leader's background tasks. One recovers stalled migrations, and one deletes
-// records that have migrated away. The third coordinates migrations on the directory Set, and polls
-// for Set map updates on any other Set.
+// Duties returns the leader's background tasks. One recovers stalled migrations, one deletes
+// records that have migrated away, and one announces the Set. The fourth coordinates migrations on the
+// directory Set, and polls for Set map updates on any other Set.
 func (svc *Service) Duties() []leader.Duty {
 	duty := func(run func(*driver)) leader.Duty {
 		return func(ctx context.Context, log *zap.Logger) { run(&driver{svc: svc, ctx: ctx, log: log}) }
@@ -108,6 +113,7 @@ func (svc *Service) Duties() []leader.Duty {
 	return []leader.Duty{
 		duty((*driver).resolveParts),
 		duty((*driver).sweepLoop),
+		duty((*driver).keepAnnouncing),
 		duty(func(d *driver) {
 			if svc.HasDirectory() {
 				d.driveMoves()

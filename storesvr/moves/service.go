@@ -44,6 +44,9 @@ func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*
 	if err := status.CheckVersion("the calling store", q.MaxVersion, svc.group.ClusterVersion()); err != nil {
 		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_VERSION, "%v", err))
 	}
+	if err := svc.group.StopIfSuperseded(q.ClusterId, q.DirectorySet, q.DirectoryBootstrapId); err != nil {
+		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%v", err)) // The caller tries the next address.
+	}
 	if q.Linearizable {
 		if r := svc.leader.Linearizable(ctx); r != nil {
 			return refuse(r)
@@ -77,6 +80,7 @@ func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*
 				rep.Cluster, rep.ClusterId, rep.Spaces = g.Cluster, g.ClusterID, status.Spaces(m.Spaces())
 				rep.Published, rep.Users = codec.EncodePublished(nil, &m.Directory.Published), m.EncodedUsers()
 				rep.ClusterVersion, rep.Closed = m.ClusterVersion(), m.Closed != ""
+				rep.Excluded = m.Recovery.Replaced.Excludes(q.Set, q.WaitVersion)
 			}
 		}); err != nil {
 			return nil, err

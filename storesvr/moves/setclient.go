@@ -63,10 +63,20 @@ func (svc *Service) Addresses(set string) (addrs []string) {
 			addrs = slices.Clone(info.Stores)
 		}
 		if set == m.Published.Home || set == "" {
-			addrs = append(addrs, svc.cfg.Directory...)
+			addrs = slices.Concat(svc.firstSet.Load().GetStores(), addrs, svc.cfg.Directory)
 		}
 	})
-	return addrs
+	return distinct(addrs)
+}
+
+// distinct removes the repetitions from a list, and keeps its order.
+func distinct(addrs []string) []string {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(addrs, func(addr string) bool {
+		repeated := seen[addr]
+		seen[addr] = true
+		return repeated
+	})
 }
 
 type ownStore struct{ *Service }

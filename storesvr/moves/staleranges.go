@@ -16,13 +16,18 @@ import (
 // while their owner still serves them. Every Set therefore compares its own ranges with each map
 // that the directory sends. If they disagree, the side that has lost data is closed:
 //
-//   - If the map's version went back or jumped, it is the directory Set, whose data may not even
+//   - If the directory's history is whole, it is this Set.
+//   - If the directory Set was recovered with this Set excluded, it is this Set too. The directory Set has served the
+//     keys since, above a restore margin, so they would go back if they returned here.
+//   - Otherwise the map's version went back or jumped, and it is the directory Set, whose data may not even
 //     know this Set. This Set rejects the map and keeps serving.
-//   - Otherwise the directory's history is whole, and it is this Set.
 
 // versionJump is a step in the map's version that only a data loss explains. The directory then skips
 // twice as many (see state.Meta.SkipDirectoryVersions), less the changes that it lost.
 const versionJump = 1 << 19
+
+// errUnsettled reports a dispute in which this Set may be the side that has to close.
+var errUnsettled = errors.New("a newer Set map gives some of this Set's keys to another Set, and the first Set's leader has not confirmed that")
 
 // checkRanges compares this Set's ranges with the map p, which answers the poll q. It returns an
 // error if the map must not be cached.
@@ -31,19 +36,25 @@ func (d *driver) checkRanges(q *seqpb.DirectoryRequest, p sets.Published) error 
 		return nil
 	}
 	// A lagging replica of the directory, or of this Set, can disagree too. Ask both leaders.
-	_, p, err := d.askDirectory(&seqpb.DirectoryRequest{MaxVersion: q.MaxVersion, Cluster: q.Cluster, ClusterId: q.ClusterId, Linearizable: true})
+	again := *q
+	again.WaitMs, again.Linearizable = 0, true
+	rep, current, err := d.askDirectory(&again)
+	if err == nil {
+		err = d.svc.group.CatchUp(d.ctx)
+	}
+	if err != nil && p.Map.Version > q.WaitVersion {
+		return fmt.Errorf("%w: %w", errUnsettled, err)
+	}
 	if err != nil {
 		return err
 	}
-	if r := d.svc.leader.Linearizable(d.ctx); r != nil {
-		return &status.Refused{Refusal: r}
-	}
+	p = current
 	keys, cached := d.disputed(p)
 	// A chunk that arrives during the request is missing from p. It also changes the cached map.
 	if keys == "" || cached != q.WaitVersion {
 		return errors.New("its answer was out of date")
 	}
-	if p.Map.Version >= cached && p.Map.Version-cached < versionJump {
+	if rep.Excluded || p.Map.Version >= cached && p.Map.Version-cached < versionJump {
 		return d.closeSelf(status.StaleRanges(keys, "another Set"))
 	}
 	reason := status.StaleRanges(keys, "Set "+d.svc.cfg.Set)

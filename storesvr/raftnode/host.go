@@ -11,7 +11,6 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -41,8 +40,6 @@ type host struct {
 	// verified is set by MarkVerified, on this node or on a peer. markedVerified is closed in the first case.
 	verified       atomic.Bool
 	markedVerified chan struct{}
-	// superseded is set once a member's address has answered for a recovery of the Set that this node has missed.
-	superseded atomic.Bool
 	// requestsMax maps the ID of each peer to the Preamble.RequestsMax that it last sent.
 	requestsMax sync.Map
 }
@@ -52,7 +49,7 @@ func (h *host) Preamble(to string) raftnet.Preamble {
 	id := h.st.Identity.Identity()
 	closed, _ := h.BootstrapMode()
 	return raftnet.Preamble{
-		Cluster: h.cfg.Cluster, Set: h.cfg.Set, Node: h.cfg.ID, BootstrapID: id.BootstrapID,
+		Cluster: h.cfg.Cluster, Set: h.cfg.Set, Node: h.cfg.ID, ClusterID: id.ClusterID, BootstrapID: id.BootstrapID,
 		Unborn: h.hasNoData(&id), InitialMembers: h.initialMembers(), Members: h.members(), Marks: id.Marks, Seen: id.Seen[to],
 		Idle: h.idle(), Page: h.compared.digest(), MaxVersion: state.MaxVersion, RequestsMax: h.cfg.RequestsMax,
 		FoundClosed: id.BootstrapID == "" && closed, Unverified: !h.Verified(),
@@ -74,9 +71,6 @@ func (h *host) initialMembers() (texts []string) {
 	}
 	return texts
 }
-
-// Superseded reports whether a member has recovered the Set without this node.
-func (g *Group) Superseded() bool { return g.host.superseded.Load() }
 
 // Meet processes a peer's handshake message, and returns an error if the connection must be
 // rejected.
@@ -109,8 +103,8 @@ func (h *host) Meet(in raftnet.Preamble) error {
 	}
 	switch {
 	case in.Refused != "":
-		if own.Members[in.Node] != "" && status.Supersedes(in.BootstrapID, own.BootstrapID) {
-			h.superseded.Store(true)
+		if own.Members[in.Node] != "" { // That member may have recovered the Set.
+			_ = h.stopIfSuperseded(in.ClusterID, in.Set, in.BootstrapID)
 		}
 		return fmt.Errorf("it says: %s", in.Refused)
 	case err != nil:

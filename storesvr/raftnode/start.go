@@ -34,6 +34,9 @@ func Start(cfg Config, st durable.Storage, tr logwriter.Network) (*Group, error)
 }
 
 func (g *Group) start(tr logwriter.Network) error {
+	if g.st.Identity.Identity().SupersededBy != "" {
+		return ErrSuperseded
+	}
 	g.fsm = &fsm{
 		keys: g.st.Keys, identity: g.st.Identity, bugs: g.cfg.Bugs, log: g.log,
 		want:    g.cfg.Identity(),

@@ -3,6 +3,7 @@ package recovery
 import (
 	"crypto/rand"
 	"slices"
+	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -15,7 +16,7 @@ import (
 func EmptyCopy(shared *state.Meta, set string, sections uint32) *Copy {
 	g := shared.Genesis
 	g.Set, g.Directory, g.Sections, g.Closed = set, shared.Published.Home == set, sections, ""
-	g.BootstrapID, g.Key = status.UnknownOrigin(), rand.Text()
+	g.BootstrapID, g.Key = status.NewBootstrapID(time.Now()), rand.Text()
 	// The settings of the first Set must list its initial spaces, and nothing shows how many those were.
 	g.Spaces = shared.Spaces()[:1]
 	m := &state.Meta{

@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
@@ -29,9 +28,8 @@ type Rebuild struct {
 	Backup string
 	Meta   *state.Meta
 	Self   state.StoreNode
-	// Supersedes is the old Raft group's identity (bootstrap ID). The rebuilt group gets a newer
-	// one.
-	Supersedes string
+	// Predecessors may be empty if Meta is all that is known.
+	Predecessors Predecessors
 	// Reopens lists the restores made since the backup was taken, oldest first. It ends with the
 	// one that is now in progress.
 	Reopens []Reopen
@@ -120,8 +118,8 @@ func (p *Rebuild) advance(st *state.State) error {
 			d.LastMove += movesSkipped
 		}
 	}
-	st.Genesis.BootstrapID = status.Successor(p.Supersedes, time.Now())
-	st.Stores, st.Lost = map[string]state.StoreNode{p.Self.ID: p.Self}, nil
+	p.Predecessors.supersede(&st.Meta, p.Self, time.Now())
+	st.Lost = nil
 	clear(st.Draining)
 	// Only the directory Set keeps the audit log. The leader of any other Set reports the event there.
 	st.Events.Total++

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/brief"
@@ -25,7 +24,8 @@ func (p *Plan) reconcile() (err error) {
 		p.takeNewerUsers()
 	}
 	own := p.Settings()
-	p.Ownership, err = Reconcile(own, p.survivors, p.request.Exclude)
+	lost := append(p.keepExcluded(), p.request.Exclude...)
+	p.Ownership, err = Reconcile(own, p.survivors, lost)
 	if errors.Is(err, errStaleDirectory) {
 		return fmt.Errorf("%w than %s, so it was rolled back: nothing was changed: recover it first, with %s, as in %s",
 			err, p.Base.Name, Flag(p.Base.Set), status.SeveralSetsRunbook)
@@ -99,22 +99,6 @@ func (p *Plan) noteDirectory() {
 		p.note("warning: after an earlier recovery, those keys may be higher here than at their owners: " +
 			"add a backup of this data with seqctl restore --merge before the writers return")
 	}
-}
-
-// Members returns the addresses at which a copy or another Set places the stores of the Set that is recovered.
-func (p *Plan) Members() (addrs []string) {
-	known := slices.Clone(p.survivors)
-	for _, c := range filter(p.Visible, p.Owns) {
-		known = append(known, c.Meta)
-	}
-	for _, m := range known {
-		if m.Genesis.Set == p.Base.Set {
-			addrs = append(addrs, m.StoreAddresses()...)
-		}
-		info, _ := m.Published.Info(p.Base.Set)
-		addrs = append(addrs, info.Stores...)
-	}
-	return addrs
 }
 
 // noteOwnership tells the operator what the recovery of the first Set does to the other Sets.

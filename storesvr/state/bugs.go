@@ -102,6 +102,8 @@ type Bugs struct {
 	ForgetUntouched bool
 	// TrustOwnRanges never compares a Set's ranges with the directory's map.
 	TrustOwnRanges bool
+	// IgnoreRecoveries lets a store run on after it has learned of a later recovery of its Set.
+	IgnoreRecoveries bool
 	// AgeByWallClock ages request IDs by the wall clocks of the leaders that write to a Set.
 	AgeByWallClock bool
 	// ImportAtOldAge makes migrated request IDs as old as the target Set's last round.

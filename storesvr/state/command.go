@@ -353,8 +353,9 @@ type (
 		Stores []string
 	}
 	UpdateSet struct {
-		Name   string
-		Stores []string
+		Name     string
+		Stores   []string
+		Recovery string `since:"12"`
 	}
 	RetireSet struct{ Name string }
 	StartMove struct {

@@ -53,7 +53,7 @@ func (c CreateSet) apply(s *State, index uint64, rep *Reply) Refusal {
 }
 
 func (c UpdateSet) apply(s *State, index uint64, rep *Reply) Refusal {
-	return changeDirectory(s, index, rep, func(d *sets.Directory) error { return d.UpdateSet(c.Name, c.Stores) })
+	return changeDirectory(s, index, rep, func(d *sets.Directory) error { return d.UpdateSet(c.Name, c.Stores, c.Recovery) })
 }
 
 func (c RetireSet) apply(s *State, index uint64, rep *Reply) Refusal {

@@ -30,6 +30,8 @@ type Recovery struct {
 	// Exempt lists the spaces to which no restore margin applies; see exempt.go. The slice is never changed
 	// in place.
 	Exempt []terms.SpaceID `json:",omitempty" since:"10"`
+	// Replaced is what the latest recovery has left behind. No command changes it.
+	Replaced Replaced `json:",omitzero" since:"12"`
 }
 
 // Coverage summarizes a Set's state at the time of a backup. Backup headers store it as JSON.

@@ -42,6 +42,8 @@ const (
 	SettleManyVersion = 8
 	// DropSpaceVersion introduced DropSpace.
 	DropSpaceVersion = 9
+	// RecordedRecoveryVersion introduced the recoveries in the Set map.
+	RecordedRecoveryVersion = 12
 )
 
 // The conditions below are all the ways in which the cluster version changes what a command does. Each is

@@ -163,6 +163,10 @@ func (c SetsConn) Verdict(ctx context.Context, q *seqpb.VerdictRequest) (*seqpb.
 	return Call(ctx, Conn(c), "Verdict", seqpb.Sets.Verdict, q)
 }
 
+func (c SetsConn) Announce(ctx context.Context, q *seqpb.AnnounceRequest) (*seqpb.AnnounceReply, error) {
+	return Call(ctx, Conn(c), "Announce", seqpb.Sets.Announce, q)
+}
+
 func (c SetsConn) Close() error { return nil }
 
 // AdminConn is an operator's connection to a StoreSvr.

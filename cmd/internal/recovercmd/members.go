@@ -13,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
 )
 
@@ -28,17 +29,19 @@ func (r *Recovery) dialer() (rpc.Dialer, error) {
 	return rpc.Dialer{TLS: own.ToNodes()}, nil
 }
 
-// members returns every address at which the settings, a copy or another Set places a store of this Set.
-func (r *Recovery) members(p *recovery.Plan) []string {
-	addrs := p.Members()
+// predecessors adds the stores in the settings and the data directory's bootstrap ID to those that the plan knows.
+func (r *Recovery) predecessors(p *recovery.Plan) recovery.Predecessors {
+	pre := p.Predecessors()
 	for _, peer := range r.store.PeerList {
-		addrs = append(addrs, peer.RPCAddr)
+		pre.Stores = append(pre.Stores, peer.RPCAddr)
 	}
 	if r.alloc != nil {
-		addrs = append(addrs, r.alloc.Stores...)
+		pre.Stores = append(pre.Stores, r.alloc.Stores...)
 	}
-	slices.Sort(addrs)
-	return slices.Compact(addrs)
+	pre.Stores = slices.Compact(slices.Sorted(slices.Values(pre.Stores)))
+	id, _, _ := disk.LoadIdentity(r.store.Data)
+	pre.BootstrapIDs = append(pre.BootstrapIDs, id.BootstrapID, id.SupersededBy)
+	return pre
 }
 
 // checkMembers refuses the recovery if it would leave two Raft groups serving the same keys, or lose the data of a
@@ -47,7 +50,7 @@ func (r *Recovery) members(p *recovery.Plan) []string {
 func (r *Recovery) checkMembers(ctx context.Context, out io.Writer, p *recovery.Plan) error {
 	g := &p.Settings().Genesis
 	var running []string
-	for _, reply := range askAll(ctx, askTimeout, r.members(p), func(ctx context.Context, addr string) (*seqpb.FoundingReply, error) {
+	for _, reply := range askAll(ctx, askTimeout, r.predecessors(p).Stores, func(ctx context.Context, addr string) (*seqpb.FoundingReply, error) {
 		conn, err := r.others.dialer.Store(addr)
 		if err != nil {
 			return nil, err

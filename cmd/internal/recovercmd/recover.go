@@ -16,7 +16,6 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/files"
-	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
@@ -122,7 +121,7 @@ func (r *Recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 
 	now := time.Now().UnixMilli()
 	plan := recovery.Rebuild{
-		Backup: filepath.Join(dir, mergedFile), Meta: merged.Meta, Supersedes: r.newestBootstrapID(all),
+		Backup: filepath.Join(dir, mergedFile), Meta: merged.Meta, Predecessors: r.predecessors(chosen),
 		Self:    state.StoreNode{ID: r.store.Node, RaftAddr: r.store.RaftAdvertise, RPCAddr: r.store.RPCAdvertise},
 		Reopens: append(earlier, recovery.Reopen{TimeMS: now, Margin: terms.Seq(assumed.Margin), Exempt: exempt}),
 		Event: state.Event{
@@ -230,20 +229,4 @@ func carryEarlier(out io.Writer, journal *recovery.Journal, all []*recovery.Copy
 		}
 	}
 	return missed, nil
-}
-
-// newestBootstrapID returns the latest ID under which this Set was created or recovered, according
-// to the copies and the data directory. The recovery must pick a later ID, even if the clock was
-// set back.
-func (r *Recovery) newestBootstrapID(all []*recovery.Copy) string {
-	newest := all[0].Progress().BootstrapID
-	for _, c := range all {
-		if id := c.Progress().BootstrapID; status.Supersedes(id, newest) {
-			newest = id
-		}
-	}
-	if id, _, _ := disk.LoadIdentity(r.store.Data); status.Supersedes(id.BootstrapID, newest) {
-		return id.BootstrapID
-	}
-	return newest
 }

@@ -114,6 +114,34 @@ func TestOperationsRunbooksWorkUnderLoad(t *testing.T) {
 	})
 }
 
+func TestOldMachinesStopAfterARecoveryOnANewOne(t *testing.T) {
+	isolated(t, func(n *network) {
+		n.prelude = `export SEQ_LEASE_TTL=8s SEQ_RAFT_TIMEOUT=1500ms; `
+		n.follow(n.blocks("Bootstrap a cluster"))
+		n.run(asAdmin + "seqctl --timeout 30s alloc 42; mkdir saved; seqctl --timeout 30s backup saved/1.seqbackup")
+		old := n.nodes
+		for i := range old {
+			n.lose(i)
+		}
+		n.nodes = nil
+		n.follow(n.blocksOf("recovery", "On new machines"))
+		n.run(asAdmin + "seqctl --server 10.0.0.4 --timeout 30s alloc 42")
+
+		// Nothing in their settings or data names the new machine.
+		for i, p := range old {
+			n.run(fmt.Sprintf("ip link set to-10.0.0.%d up", i+1))
+			old[i] = p.start()
+		}
+		for _, p := range old {
+			if p.exitCode() != 2 || strings.HasPrefix(p.Stdout(), "ready") {
+				t.Fatalf("%s: %v", p.line, p.Cmd().ProcessState)
+			}
+		}
+		stop(n.nodes...)
+		n.refused(old[0].line, "recovered without it")
+	})
+}
+
 func TestRecoveryCanBeKilledAndRepeated(t *testing.T) {
 	isolated(t, func(n *network) {
 		n.startPlain("--backup-dir /var/lib/backups")

@@ -8,6 +8,84 @@ import (
 	prutal "github.com/cloudwego/prutal"
 )
 
+type AnnounceRequest struct {
+	ClusterId   string   `protobuf:"bytes,1,opt,name=cluster_id,proto3" json:"cluster_id,omitempty"`
+	Set         string   `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
+	BootstrapId string   `protobuf:"bytes,3,opt,name=bootstrap_id,proto3" json:"bootstrap_id,omitempty"`
+	Stores      []string `protobuf:"bytes,4,rep,name=stores,proto3" json:"stores,omitempty"`
+}
+
+func (x *AnnounceRequest) Reset() { *x = AnnounceRequest{} }
+
+func (x *AnnounceRequest) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *AnnounceRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *AnnounceRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *AnnounceRequest) GetSet() string {
+	if x != nil {
+		return x.Set
+	}
+	return ""
+}
+
+func (x *AnnounceRequest) GetBootstrapId() string {
+	if x != nil {
+		return x.BootstrapId
+	}
+	return ""
+}
+
+func (x *AnnounceRequest) GetStores() []string {
+	if x != nil {
+		return x.Stores
+	}
+	return nil
+}
+
+type AnnounceReply struct {
+	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+
+	// The latest bootstrap ID of the caller's Set that this store knows, if any.
+	BootstrapId string `protobuf:"bytes,2,opt,name=bootstrap_id,proto3" json:"bootstrap_id,omitempty"`
+
+	// The version of this store's Set map.
+	MapVersion uint64 `protobuf:"varint,3,opt,name=map_version,proto3" json:"map_version,omitempty"`
+}
+
+func (x *AnnounceReply) Reset() { *x = AnnounceReply{} }
+
+func (x *AnnounceReply) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *AnnounceReply) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *AnnounceReply) GetRefusal() *Refusal {
+	if x != nil {
+		return x.Refusal
+	}
+	return nil
+}
+
+func (x *AnnounceReply) GetBootstrapId() string {
+	if x != nil {
+		return x.BootstrapId
+	}
+	return ""
+}
+
+func (x *AnnounceReply) GetMapVersion() uint64 {
+	if x != nil {
+		return x.MapVersion
+	}
+	return 0
+}
+
 type DirectoryRequest struct {
 	// The name of the cluster, which must match; the id too when it is not empty.
 	Cluster      string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -21,6 +99,14 @@ type DirectoryRequest struct {
 
 	// Only a leader that has confirmed its leadership may answer.
 	Linearizable bool `protobuf:"varint,7,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
+
+	// The caller's Set.
+	Set string `protobuf:"bytes,8,opt,name=set,proto3" json:"set,omitempty"`
+
+	// The directory Set, and the latest of its bootstrap IDs that the caller knows.
+	// A store that has missed that recovery stops instead of answering.
+	DirectorySet         string `protobuf:"bytes,9,opt,name=directory_set,proto3" json:"directory_set,omitempty"`
+	DirectoryBootstrapId string `protobuf:"bytes,10,opt,name=directory_bootstrap_id,proto3" json:"directory_bootstrap_id,omitempty"`
 }
 
 func (x *DirectoryRequest) Reset() { *x = DirectoryRequest{} }
@@ -78,6 +164,27 @@ func (x *DirectoryRequest) GetLinearizable() bool {
 	return false
 }
 
+func (x *DirectoryRequest) GetSet() string {
+	if x != nil {
+		return x.Set
+	}
+	return ""
+}
+
+func (x *DirectoryRequest) GetDirectorySet() string {
+	if x != nil {
+		return x.DirectorySet
+	}
+	return ""
+}
+
+func (x *DirectoryRequest) GetDirectoryBootstrapId() string {
+	if x != nil {
+		return x.DirectoryBootstrapId
+	}
+	return ""
+}
+
 type DirectoryReply struct {
 	Refusal   *Refusal `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	Cluster   string   `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -95,6 +202,9 @@ type DirectoryReply struct {
 
 	// The directory Set is closed, so its map may be incomplete or stale.
 	Closed bool `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`
+
+	// The directory Set was recovered without the caller's Set, whose map is from before that.
+	Excluded bool `protobuf:"varint,9,opt,name=excluded,proto3" json:"excluded,omitempty"`
 }
 
 func (x *DirectoryReply) Reset() { *x = DirectoryReply{} }
@@ -155,6 +265,13 @@ func (x *DirectoryReply) GetClusterVersion() uint32 {
 func (x *DirectoryReply) GetClosed() bool {
 	if x != nil {
 		return x.Closed
+	}
+	return false
+}
+
+func (x *DirectoryReply) GetExcluded() bool {
+	if x != nil {
+		return x.Excluded
 	}
 	return false
 }
@@ -757,4 +874,5 @@ type Sets interface {
 	Export(ctx context.Context, req *ExportRequest) (res *ExportReply, err error)
 	PartState(ctx context.Context, req *PartStateRequest) (res *PartStateReply, err error)
 	Verdict(ctx context.Context, req *VerdictRequest) (res *VerdictReply, err error)
+	Announce(ctx context.Context, req *AnnounceRequest) (res *AnnounceReply, err error)
 }

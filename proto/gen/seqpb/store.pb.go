@@ -1846,6 +1846,8 @@ func (x *ReadGapsReply) GetBounds() []uint64 {
 }
 
 type FoundingRequest struct {
+	// The name of another Set, whose addresses the caller wants.
+	StoresOf string `protobuf:"bytes,1,opt,name=stores_of,proto3" json:"stores_of,omitempty"`
 }
 
 func (x *FoundingRequest) Reset() { *x = FoundingRequest{} }
@@ -1853,6 +1855,13 @@ func (x *FoundingRequest) Reset() { *x = FoundingRequest{} }
 func (x *FoundingRequest) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
 
 func (x *FoundingRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *FoundingRequest) GetStoresOf() string {
+	if x != nil {
+		return x.StoresOf
+	}
+	return ""
+}
 
 // FoundingReply is empty if the store has not joined a Set yet.
 type FoundingReply struct {
@@ -1869,6 +1878,9 @@ type FoundingReply struct {
 
 	// The store has a Raft log, even if it has applied none of it since it started.
 	HasLog bool `protobuf:"varint,13,opt,name=has_log,proto3" json:"has_log,omitempty"`
+
+	// The addresses of the Set in stores_of, according to this store's Set map.
+	Stores []string `protobuf:"bytes,14,rep,name=stores,proto3" json:"stores,omitempty"`
 }
 
 func (x *FoundingReply) Reset() { *x = FoundingReply{} }
@@ -1924,6 +1936,13 @@ func (x *FoundingReply) GetHasLog() bool {
 		return x.HasLog
 	}
 	return false
+}
+
+func (x *FoundingReply) GetStores() []string {
+	if x != nil {
+		return x.Stores
+	}
+	return nil
 }
 
 // MemberList is the Raft configuration of a leader's term.

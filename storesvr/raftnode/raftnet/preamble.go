@@ -31,6 +31,8 @@ type Preamble struct {
 	To string `json:"to,omitempty"`
 	// BootstrapID is the sender's bootstrap ID, or empty if it has none yet.
 	BootstrapID string `json:"founding,omitempty"`
+	// ClusterID is the ID of the sender's cluster, or empty if it has none yet.
+	ClusterID string `json:"cluster_id,omitempty"`
 	// Unborn is set if the sender's log is empty or has only the bootstrap entry.
 	Unborn bool `json:"unborn,omitempty"`
 	// InitialMembers lists the initial members with which the sender would bootstrap the Set, in order.

@@ -17,6 +17,7 @@ type Client interface {
 	Export(ctx context.Context, Req *seqpb.ExportRequest, callOptions ...callopt.Option) (r *seqpb.ExportReply, err error)
 	PartState(ctx context.Context, Req *seqpb.PartStateRequest, callOptions ...callopt.Option) (r *seqpb.PartStateReply, err error)
 	Verdict(ctx context.Context, Req *seqpb.VerdictRequest, callOptions ...callopt.Option) (r *seqpb.VerdictReply, err error)
+	Announce(ctx context.Context, Req *seqpb.AnnounceRequest, callOptions ...callopt.Option) (r *seqpb.AnnounceReply, err error)
 }
 
 // NewClient creates a client for the service defined in IDL.
@@ -73,4 +74,9 @@ func (p *kSetsClient) PartState(ctx context.Context, Req *seqpb.PartStateRequest
 func (p *kSetsClient) Verdict(ctx context.Context, Req *seqpb.VerdictRequest, callOptions ...callopt.Option) (r *seqpb.VerdictReply, err error) {
 	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
 	return p.Calls.Verdict(ctx, Req)
+}
+
+func (p *kSetsClient) Announce(ctx context.Context, Req *seqpb.AnnounceRequest, callOptions ...callopt.Option) (r *seqpb.AnnounceReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Announce(ctx, Req)
 }

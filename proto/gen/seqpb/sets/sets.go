@@ -50,6 +50,13 @@ var serviceMethods = map[string]kitex.MethodInfo{
 		false,
 		kitex.WithStreamingMode(kitex.StreamingUnary),
 	),
+	"Announce": kitex.NewMethodInfo(
+		announceHandler,
+		newAnnounceArgs,
+		newAnnounceResult,
+		false,
+		kitex.WithStreamingMode(kitex.StreamingUnary),
+	),
 }
 
 var (
@@ -671,6 +678,117 @@ func (p *VerdictResult) GetResult() interface{} {
 	return p.Success
 }
 
+func announceHandler(ctx context.Context, handler interface{}, arg, result interface{}) error {
+	switch s := arg.(type) {
+	case *streaming.Args:
+		st := s.Stream
+		req := new(seqpb.AnnounceRequest)
+		if err := st.RecvMsg(req); err != nil {
+			return err
+		}
+		resp, err := handler.(seqpb.Sets).Announce(ctx, req)
+		if err != nil {
+			return err
+		}
+		return st.SendMsg(resp)
+	case *AnnounceArgs:
+		success, err := handler.(seqpb.Sets).Announce(ctx, s.Req)
+		if err != nil {
+			return err
+		}
+		realResult := result.(*AnnounceResult)
+		realResult.Success = success
+		return nil
+	default:
+		return errInvalidMessageType
+	}
+}
+func newAnnounceArgs() interface{} {
+	return &AnnounceArgs{}
+}
+
+func newAnnounceResult() interface{} {
+	return &AnnounceResult{}
+}
+
+type AnnounceArgs struct {
+	Req *seqpb.AnnounceRequest
+}
+
+func (p *AnnounceArgs) Marshal(out []byte) ([]byte, error) {
+	if !p.IsSetReq() {
+		return out, nil
+	}
+	return proto.Marshal(p.Req)
+}
+
+func (p *AnnounceArgs) Unmarshal(in []byte) error {
+	msg := new(seqpb.AnnounceRequest)
+	if err := proto.Unmarshal(in, msg); err != nil {
+		return err
+	}
+	p.Req = msg
+	return nil
+}
+
+var AnnounceArgs_Req_DEFAULT *seqpb.AnnounceRequest
+
+func (p *AnnounceArgs) GetReq() *seqpb.AnnounceRequest {
+	if !p.IsSetReq() {
+		return AnnounceArgs_Req_DEFAULT
+	}
+	return p.Req
+}
+
+func (p *AnnounceArgs) IsSetReq() bool {
+	return p.Req != nil
+}
+
+func (p *AnnounceArgs) GetFirstArgument() interface{} {
+	return p.Req
+}
+
+type AnnounceResult struct {
+	Success *seqpb.AnnounceReply
+}
+
+var AnnounceResult_Success_DEFAULT *seqpb.AnnounceReply
+
+func (p *AnnounceResult) Marshal(out []byte) ([]byte, error) {
+	if !p.IsSetSuccess() {
+		return out, nil
+	}
+	return proto.Marshal(p.Success)
+}
+
+func (p *AnnounceResult) Unmarshal(in []byte) error {
+	msg := new(seqpb.AnnounceReply)
+	if err := proto.Unmarshal(in, msg); err != nil {
+		return err
+	}
+	p.Success = msg
+	return nil
+}
+
+func (p *AnnounceResult) GetSuccess() *seqpb.AnnounceReply {
+	if !p.IsSetSuccess() {
+		return AnnounceResult_Success_DEFAULT
+	}
+	return p.Success
+}
+
+func (p *AnnounceResult) SetSuccess(x interface{}) {
+	p.Success = x.(*seqpb.AnnounceReply)
+}
+
+func (p *AnnounceResult) IsSetSuccess() bool {
+	return p.Success != nil
+}
+
+func (p *AnnounceResult) GetResult() interface{} {
+	return p.Success
+}
+
 type Calls struct {
 	c client.Client
 }
@@ -726,6 +844,16 @@ func (p *Calls) Verdict(ctx context.Context, Req *seqpb.VerdictRequest) (r *seqp
 	_args.Req = Req
 	var _result VerdictResult
 	if err = p.c.Call(ctx, "Verdict", &_args, &_result); err != nil {
+		return
+	}
+	return _result.GetSuccess(), nil
+}
+
+func (p *Calls) Announce(ctx context.Context, Req *seqpb.AnnounceRequest) (r *seqpb.AnnounceReply, err error) {
+	var _args AnnounceArgs
+	_args.Req = Req
+	var _result AnnounceResult
+	if err = p.c.Call(ctx, "Announce", &_args, &_result); err != nil {
 		return
 	}
 	return _result.GetSuccess(), nil
