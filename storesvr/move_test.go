@@ -31,6 +31,8 @@ type multiSet struct {
 	partState func(*seqpb.PartStateReply) error
 	// oldDirectory makes the first Set report a cluster version below state.MinVersion to the others.
 	oldDirectory atomic.Bool
+	// foreign is an address at which a store of another cluster answers the polls of the directory.
+	foreign atomic.Value
 	// needsOwners enables the check that a migration's target Set has an AllocSvr. Most tests leave
 	// it off.
 	needsOwners bool
@@ -146,6 +148,9 @@ func callSet[R any](r setConn, call func(*moves.Service) (*R, error)) (*R, error
 
 func (setConn) Close() error { return nil }
 func (r setConn) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, error) {
+	if r.w.foreign.Load() == r.addr {
+		return &seqpb.DirectoryReply{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER}}, nil
+	}
 	rep, err := callSet(r, func(m *moves.Service) (*seqpb.DirectoryReply, error) { return m.Directory(ctx, q) })
 	if rep != nil && r.w.oldDirectory.Load() {
 		rep.ClusterVersion = state.MinVersion - 1

@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -88,7 +89,16 @@ func (d *driver) pollDirectory(wait time.Duration) (version uint32, err error) {
 
 func (d *driver) askDirectory(q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, sets.Published, error) {
 	timeout := time.Duration(q.WaitMs)*time.Millisecond + setCallTimeout
-	rep, err := askSet(d.ctx, d.svc, d.svc.Home(), timeout, Conn.Directory, q)
+	// After a recovery on new machines, an old one may return with an empty disk, and so as another cluster. Its
+	// refusal must not keep this Set from trying the other addresses.
+	ask := func(to Conn, ctx context.Context, q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, error) { //nolint:revive // It has the shape of a method expression.
+		rep, err := to.Directory(ctx, q)
+		if r := rep.GetRefusal(); r.GetCode() == seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER {
+			r.Code = seqpb.RefusalCode_REFUSAL_NOT_READY
+		}
+		return rep, err
+	}
+	rep, err := askSet(d.ctx, d.svc, d.svc.Home(), timeout, ask, q)
 	if err != nil {
 		return nil, sets.Published{}, err
 	}
