@@ -65,14 +65,14 @@ func (g *Guard) TicketCookie() string {
 	return "seqsvr-login-" + hex.EncodeToString(sum[:4])
 }
 
-// LogOut returns a copy of the list that refuses a ticket, together with the earlier tickets of its user.
-// The list stays the same if it refuses the ticket already.
+// LogOut returns a copy of the list that refuses a ticket, and all others that its user has got until now. A browser
+// has one for each node at which it has logged in. The list stays the same if it refuses the ticket already.
 func (u Users) LogOut(text string, now time.Time) Users {
 	ended := parseTicket(text, now)
 	if ended == nil || !u.accepts(ended) {
 		return u
 	}
-	logouts := map[string]int64{ended.user: ended.issued}
+	logouts := map[string]int64{ended.user: max(ended.issued, now.UnixNano())}
 	for user, issued := range u.Logouts {
 		// Keep a logout well beyond its ticket's end, because the nodes' clocks may differ.
 		if user != ended.user && now.Sub(time.Unix(0, issued)) < 2*TicketLasts {

@@ -13,12 +13,13 @@ func guardWithReaders(t *testing.T) *Guard {
 
 var noon = time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
 
-func TestALogoutEndsItsTicketAndNoLaterOrForeignOne(t *testing.T) {
+func TestALogoutEndsAllTicketsOfItsUserUntilThen(t *testing.T) {
 	g, now := guardWithReaders(t), noon.Add(time.Hour)
 	issue := func(token string, after time.Duration) string {
 		return g.Login(Caller{}, token).Ticket(noon.Add(after))
 	}
-	earlier, ended, later, foreign := issue("a", 1), issue("a", 2), issue("a", 3), issue("bob", 1)
+	earlier, ended, otherNode, foreign := issue("a", 1), issue("a", 2), issue("a", 3), issue("bob", 1)
+	later := issue("a", time.Hour+1)
 	open := g.Redeem(Caller{}, ended, now)
 	if open.User() != "ann" {
 		t.Fatalf("before the logout, the ticket is %q's", open.User())
@@ -43,7 +44,8 @@ func TestALogoutEndsItsTicketAndNoLaterOrForeignOne(t *testing.T) {
 	for _, c := range []struct{ name, ticket, user string }{
 		{"the ended ticket", ended, ""},
 		{"an earlier ticket", earlier, ""},
-		{"a later ticket", later, "ann"},
+		{"a ticket from another node", otherNode, ""},
+		{"a ticket from after the logout", later, "ann"},
 		{"another user's ticket", foreign, "bob"},
 		{"an expired ticket", issue("bob", time.Hour-TicketLasts), ""},
 	} {

@@ -66,8 +66,8 @@ type Users struct {
 	// RedisDatabases maps Redis databases to spaces, in the text form of package rediskey. It is nil until
 	// the cluster has taken the mapping from its nodes' settings. It is never changed in place.
 	RedisDatabases *string `since:"11"`
-	// Logouts has, for each user who has logged out lately, the time (Unix ns) at which the latest ended
-	// ticket was issued. It is never changed in place.
+	// Logouts has, for each user who has logged out lately, the time (Unix ns) up to which the user's
+	// tickets have ended. It is never changed in place.
 	Logouts map[string]int64 `since:"11"`
 	// Minor counts those increases of Version that do not call for a new backup.
 	Minor uint64 `since:"11"`

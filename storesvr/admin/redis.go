@@ -59,7 +59,7 @@ func (svc *Service) RedisMap(ctx context.Context, q *seqpb.RedisMapRequest) (rep
 			return nil, nil
 		}
 		next, err := m.Users.WithRedisDatabases(after)
-		return state.RestoreUsers{Users: next}, err
+		return m.ChangeUsers(next), err
 	})
 }
 

@@ -40,7 +40,7 @@ func (svc *Service) UserRemove(ctx context.Context, q *seqpb.UserRemoveRequest) 
 				"to turn logins off, add the user %s with the role admin, and remove it last", q.Name, access.Anonymous)
 		}
 		if len(next.List) < len(m.Users.List)-1 {
-			return state.RestoreUsers{Users: next}, err
+			return m.ChangeUsers(next), err
 		}
 		return state.DropUser{Name: q.Name}, err
 	})
@@ -56,13 +56,13 @@ func (svc *Service) userUpdate(ctx context.Context, q *seqpb.UserUpdate) (rep *s
 			var keep access.TokenHash
 			copy(keep[:], q.User.GetTokenHash())
 			next, err := end(m.Users, q.User.GetName(), keep)
-			return state.RestoreUsers{Users: next}, err
+			return m.ChangeUsers(next), err
 		}
 		var invalid error
 		next, err := m.Users.Update(q.User.GetName(), func(u *access.User) {
 			invalid = cmp.Or(setFields(u, q), m.CheckKeysOf(u))
 		})
-		return state.RestoreUsers{Users: next}, cmp.Or(invalid, err)
+		return m.ChangeUsers(next), cmp.Or(invalid, err)
 	})
 }
 
@@ -75,7 +75,7 @@ func (svc *Service) Logout(ctx context.Context, q *seqpb.LogoutRequest) (rep *se
 		if next.Version == m.Users.Version {
 			return nil, nil
 		}
-		return state.RestoreUsers{Users: next}, nil
+		return m.ChangeUsers(next), nil
 	})
 }
 

@@ -133,6 +133,13 @@ func (m *Meta) addRestores(times []int64) {
 // secret. Users cannot be restored one by one, because adding the first turns authentication on.
 type RestoreUsers struct{ Users access.Users }
 
+// ChangeUsers returns the command that stores a changed copy of the current user list. The command raises the version, so
+// it takes back the copy's own increase. Users.Minor could otherwise never keep up with the version.
+func (m *Meta) ChangeUsers(changed access.Users) RestoreUsers {
+	changed.Version = m.Users.Version
+	return RestoreUsers{Users: changed}
+}
+
 func (c RestoreUsers) apply(s *State, _ uint64, rep *Reply) Refusal {
 	return changeUsers(s, rep, func(old access.Users) (access.Users, error) {
 		next := c.Users

@@ -24,16 +24,22 @@ func TestBackupIsOutdatedAfterKeySpaceChangesAllocationMode(t *testing.T) {
 }
 
 func TestBackupIsOutdatedByARedisMappingButNotByALogout(t *testing.T) {
-	m := Meta{Directory: &sets.Directory{}}
+	m := State{Meta: Meta{Directory: &sets.Directory{}}}
+	store := func(u access.Users, err error) {
+		if refusal := m.ChangeUsers(u).apply(&m, 0, &Reply{}); err != nil || refusal != OK {
+			t.Fatal(refusal, err)
+		}
+	}
 	m.Users = access.Users{Version: 1, Key: "key", List: []access.User{{Name: "ann", Role: access.Admin, Token: access.HashToken("a")}}}
 	guard, now := access.NewGuard(), time.UnixMilli(1)
 	guard.Learn(m.Users)
 	backup := m.Coverage(growth.Reading{}, now)
-	m.Users, _ = m.Users.LogOut(guard.Login(access.Caller{}, "a").Ticket(now), now).WithRedisDatabases("")
+	store(m.Users.LogOut(guard.Login(access.Caller{}, "a").Ticket(now), now), nil)
+	store(m.Users.WithRedisDatabases(""))
 	if why := backup.Outdated(m.Coverage(growth.Reading{}, now)); m.Users.Version != 3 || why != "" {
 		t.Errorf("after a logout and an empty mapping, at version %d: %q", m.Users.Version, why)
 	}
-	m.Users, _ = m.Users.WithRedisDatabases("1=conv")
+	store(m.Users.WithRedisDatabases("1=conv"))
 	if why := backup.Outdated(m.Coverage(growth.Reading{}, now)); !strings.Contains(why, "Redis databases") {
 		t.Errorf("after a mapping: %q", why)
 	}
