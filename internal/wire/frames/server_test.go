@@ -195,3 +195,14 @@ func serves(t *testing.T, addr string) {
 		t.Fatalf("the server no longer serves: %v", err)
 	}
 }
+
+func TestAnIdleConnectionKeepsNoRequest(t *testing.T) {
+	s, _ := startServer(t, ServiceOptions{})
+	before := heap()
+	const connections = 8
+	for range connections { // Each request decodes to 16 MB.
+		_, err := alloc(t.Context(), dialTo(t, s.addr), &seqpb.AllocRequest{Names: make([]string, 1<<20)})
+		testenv.Must(t, err)
+	}
+	testenv.Eventually(t, 10*time.Second, "the requests are freed", func() bool { return heap() < before+connections*(8<<20) })
+}
