@@ -103,8 +103,9 @@ func TestRedisMapChangesADatabaseOnOpenConnectionsOfAllSets(t *testing.T) {
 	c.expect(second, 501)
 	c.expect(first, 502)
 
-	// Database 0 has refused all names, so no key moves.
+	// Database 0 refuses all names, but may have counted them before the cluster got the space chat.
 	c.expect(c.connect("a2", 0), "could mean space conv or chat")
-	c.run("redis map 0=uid+chat", 0)
+	c.run("redis map 0=uid+chat", 2, "--yes")
+	c.run("redis map 0=uid+chat --yes", 0)
 	c.expect(c.connect("a2", 0), 4)
 }

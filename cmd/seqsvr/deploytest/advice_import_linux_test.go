@@ -20,7 +20,7 @@ func TestAdviceOfImportAndCutover(t *testing.T) {
 			cutover := ctlAt(1) + "cutover "
 			start := cutover + "start --redis 10.0.0.5:6379 --pattern 'order:*' --yes"
 			forChat := n.advice(start+" --db 0", `could mean space conv or chat.* and seqctl (redis map \S+) counts in chat`)
-			n.run(ctlAt(1) + forChat)
+			n.run(ctlAt(1) + forChat + " --yes")
 			n.run(start + " 2> warnings; ! grep chat warnings")
 			n.run(cutover + "here --yes;" + cutover + "end --yes")
 			n.run(port+"INCR order:north", "701")
@@ -30,7 +30,7 @@ func TestAdviceOfImportAndCutover(t *testing.T) {
 			n.startOldRedis()
 			n.serve(withChat)
 			command := ctlAt(1) + "import --redis 10.0.0.5:6379"
-			n.run(ctlAt(1) + n.advice(command, `seqctl (redis map \S+), and import again`))
+			n.run(ctlAt(1) + n.advice(command, `seqctl (redis map \S+), and import again`) + " --yes")
 			n.run(command)
 			n.run(port+"INCR order:north", "701")
 			n.run(ctlAt(1)+"--space chat alloc order:north -o json", `"first":702,`)

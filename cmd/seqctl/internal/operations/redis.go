@@ -95,8 +95,11 @@ func mapDatabases(c *cobra.Command, a *app.App, args []string, yes bool) error {
 func movedDatabases(before, entries rediskey.Databases, spaces []terms.Space) (moved []string) {
 	for _, n := range slices.Sorted(maps.Keys(entries)) {
 		to, _ := entries.Select(n, spaces) // The caller has checked the entries.
-		if before.CountsElsewhere(n, to, spaces) {
-			from, _ := before.Select(n, spaces) // A database that counts has spaces.
+		from, err := before.Select(n, spaces)
+		if err != nil { // A database that is refused now may have counted in its default before.
+			from, err = rediskey.Databases{}.Select(n, spaces)
+		}
+		if err == nil && from != to {
 			moved = append(moved, fmt.Sprintf("database %d from %s to %s", n, from, to))
 		}
 	}
