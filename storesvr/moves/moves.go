@@ -32,8 +32,6 @@ const (
 // Config configures a Service.
 type Config struct {
 	leader.Node
-	// ClusterID, if not empty, is the cluster ID that the directory must have.
-	ClusterID string
 	// Directory lists the store addresses of the directory Set. It is empty on the directory Set
 	// itself.
 	Directory []string
@@ -136,7 +134,7 @@ type driver struct {
 // valid reply. Only the leader may answer, because a Set that replaces a lost one takes its ranges from
 // that map, and a follower may not know of the last migrated chunk.
 func (svc *Service) AwaitDirectory(ctx context.Context, log *zap.Logger) (*seqpb.DirectoryReply, sets.Published, error) {
-	q := &seqpb.DirectoryRequest{MaxVersion: state.MaxVersion, Cluster: svc.cfg.Cluster, ClusterId: svc.cfg.ClusterID, Linearizable: true}
+	q := &seqpb.DirectoryRequest{MaxVersion: state.MaxVersion, Cluster: svc.cfg.Cluster, Linearizable: true}
 	for pauses := 0; ; pauses++ {
 		rep, err := askAt(ctx, svc, "", svc.cfg.Directory, setCallTimeout, Conn.Directory, q)
 		var p sets.Published

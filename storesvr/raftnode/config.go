@@ -35,13 +35,11 @@ const (
 	quiesceFailed = time.Second
 )
 
-// Config configures a Group. Only ClusterID and the boolean options may be left empty.
+// Config configures a Group. Only the boolean options may be left empty.
 type Config struct {
 	// ID identifies the node in its Raft group. Cluster and Set name the cluster and the Set that
 	// it belongs to.
 	ID, Cluster, Set string
-	// ClusterID, if not empty, is the cluster ID that the stored state must have.
-	ClusterID string
 	// Peers are the initial members. They are used to bootstrap only if Bootstrap is set and the
 	// data directory is empty.
 	Peers     []state.StoreNode
@@ -69,7 +67,7 @@ type Config struct {
 
 // Identity returns the identity that the node's storage must have.
 func (c *Config) Identity() disk.Identity {
-	return disk.Identity{Cluster: c.Cluster, Set: c.Set, Node: c.ID, ClusterID: c.ClusterID}
+	return disk.Identity{Cluster: c.Cluster, Set: c.Set, Node: c.ID}
 }
 
 func (g *Group) raftConfig() *raft.Config {

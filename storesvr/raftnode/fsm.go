@@ -418,10 +418,7 @@ func (f *fsm) stopped() error {
 func (f *fsm) checkGenesis(what string, g *state.Genesis) error {
 	found := disk.Identity{Cluster: g.Cluster, Set: g.Set, Node: f.want.Node, ClusterID: g.ClusterID, BootstrapID: g.BootstrapID}
 	want, id := f.want, f.identity.Identity()
-	want.BootstrapID = id.BootstrapID
-	if id.ClusterID != "" {
-		want.ClusterID = id.ClusterID
-	}
+	want.ClusterID, want.BootstrapID = id.ClusterID, id.BootstrapID
 	err := found.Check("", want)
 	if re, ok := errors.AsType[*format.RefusedError](err); ok {
 		re.Path = what + " that the leader sends"
