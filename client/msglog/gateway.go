@@ -19,13 +19,14 @@ var ErrRemoved = errors.New("the subscription has ended")
 // query. Devices that catch up have their own queries, and do not delay the others.
 //
 // It waits for slow writers and voids abandoned numbers, and neither delays the
-// conversations that have no absent number. It uses up to three connections of the pool, and one
-// more while seqsvr does not answer.
+// conversations that have no absent number. It writes nothing for the gaps of a lost machine. It uses up to three
+// connections of the pool, and one more while seqsvr does not answer.
 //
 // Use one Gateway per Log and process, or per tenant if the driver takes the tenant from the context. It is safe
 // for concurrent use.
 type Gateway struct {
 	log     *Log
+	numbers *client.Client
 	onError func(error)
 	started time.Time
 	ctx     context.Context
@@ -67,6 +68,8 @@ type conv struct {
 	// issued is the highest number that seqsvr has reported. reported is zero before the first report.
 	issued   int64
 	reported time.Time
+	// wasQuiet is set if no report came in the second before the latest.
+	wasQuiet bool
 }
 
 // NewGateway starts a Gateway, which watches the counters of Config.Space through c. It runs until Close.
@@ -82,7 +85,7 @@ func (l *Log) NewGateway(ctx context.Context, c *client.Client, onError func(err
 		return nil, fmt.Errorf("msglog: %w", err)
 	}
 	g := &Gateway{
-		log: l, onError: onError, started: time.Now(), changed: make(chan struct{}, 1),
+		log: l, numbers: c, onError: onError, started: time.Now(), changed: make(chan struct{}, 1),
 		convs: map[string]*conv{}, unreported: map[string]time.Time{}, unwatched: map[string]bool{},
 		live: readQueue{rowsMax: readRowsMax}, backlog: readQueue{rowsMax: readRowsMax},
 	}
@@ -243,7 +246,8 @@ func (g *Gateway) report(readings []client.Reading) {
 			continue
 		}
 		// A quiet conversation that leaps ahead has a backlog: an import, or the gap of a lost machine.
-		leaps := reading.Current-r.issued > followRows && now.Sub(r.reported) > pauseMax
+		r.wasQuiet = now.Sub(r.reported) > pauseMax
+		leaps := r.wasQuiet && reading.Current-r.issued > followRows
 		r.issued, r.reported = reading.Current, now
 		delete(g.unreported, r.name)
 		for s := range r.subs {

@@ -50,6 +50,9 @@ func (q *readQueue) newRead(rowsMax int) *read {
 func (r *read) add(s *Subscription) bool {
 	f, at := Follower{s.conv.name, s.cursor, s.conv.issued, s.conv.reported}, position{s.conv.name, s.cursor}
 	rows := f.expectedRows(min(s.window, r.rowsMax))
+	if s.beforeGap() { // It expects none.
+		rows = 1
+	}
 	// Subscriptions at one cursor share their rows.
 	if more := rows - r.rowsAt[at]; more > 0 {
 		if len(r.rowsAt) == batchConversationsMax || r.rows+more > r.rowsMax || s.failedAlone && len(r.subs) > 0 {
@@ -63,7 +66,7 @@ func (r *read) add(s *Subscription) bool {
 
 func (g *Gateway) enqueue(s *Subscription) {
 	q := &g.backlog
-	if s.live {
+	if s.live && !s.beforeGap() {
 		q = &g.live
 	}
 	// Devices that come and go must not pile up while the database is down.
@@ -85,7 +88,7 @@ func (q *readQueue) putBack(subs []*Subscription) {
 
 // take removes subscriptions from the front of the queue until the next read is full.
 func (q *readQueue) take() *read {
-	r := q.newRead(q.rowsMax)
+	r, now := q.newRead(q.rowsMax), time.Now()
 	for ; len(q.subs) > 0; q.subs[0], q.subs = nil, q.subs[1:] {
 		s := q.subs[0]
 		switch d := s.device; {
@@ -102,7 +105,8 @@ func (q *readQueue) take() *read {
 			if !r.add(s) {
 				return r
 			}
-			s.reading, s.reportedDuringRead, d.asking = true, false, d.asking && !s.gateway.isFull()
+			s.reading, s.reportedDuringRead, s.readBegan = true, false, now
+			d.asking = d.asking && !s.gateway.isFull()
 		}
 		s.queued = false
 	}

@@ -14,7 +14,7 @@ import (
 // is a pause before the queue. A report puts a live subscription into the fresh batch, and one that is
 // catching up needs no pause. If a read leaves it waiting for a writer, it goes into a batch with a longer
 // pause each time. Once the pause has reached its maximum, or the absent number is overdue, it goes into a
-// voiding batch.
+// voiding batch. A subscription before a declared gap never does; see gateway_gaps.go.
 //
 // A voiding turn reads no message. It checks which numbers are still absent, and voids the overdue ones. One
 // turn a second serves all subscriptions behind hung writers, however many they are. These turns have a query
@@ -41,6 +41,8 @@ type batch struct {
 	first bool
 	// unlimited is set if the batch does not count towards batchConversationsMax.
 	unlimited bool
+	// punctual is set if the batch reads gaps again. An early read would be one more.
+	punctual bool
 	// newest is the latest Subscription.since of its members.
 	newest time.Time
 }
@@ -170,8 +172,8 @@ func (g *Gateway) nextBatch() *batch {
 	return nil
 }
 
-// favorNewest gives every other voiding turn to the due batch with the latest report. The gaps of a lost
-// machine take hundreds of turns, and a message whose writer was slow must not queue behind them.
+// favorNewest gives every other voiding turn to the due batch with the latest report. The numbers of many dead
+// writers take many turns, and a message whose writer was slow must not queue behind them.
 func (g *Gateway) favorNewest(now time.Time) {
 	g.newestsTurn = !g.newestsTurn
 	best := -1
@@ -208,7 +210,7 @@ func (g *Gateway) takeDue(voiding bool, now time.Time) (subs []*Subscription) {
 	convs, dueConvs := 0, 0
 	g.batches = slices.DeleteFunc(g.batches, func(b *batch) bool {
 		due, total := !b.due.After(now), convs+b.size()
-		comesAlong := !voiding && b != g.fresh && total <= 3*dueConvs
+		comesAlong := !voiding && !b.punctual && b != g.fresh && total <= 3*dueConvs
 		if b.voiding != voiding || (!due && !comesAlong) || total > batchConversationsMax {
 			return false
 		}
@@ -238,20 +240,35 @@ func (g *Gateway) postpone(waiting []*Subscription, backlog bool, now time.Time)
 		convs[s.conv] = struct{}{}
 	}
 	type turn struct {
-		due     time.Time
-		voiding bool
+		due               time.Time
+		voiding, punctual bool
 	}
 	batches := map[turn]*batch{}
+	var asking []*Subscription
 	for _, s := range waiting {
 		var t turn
 		t.due, t.voiding = g.nextTurn(s, shortestPause(len(convs)), now)
+		if s.mustAsk(t.voiding) {
+			asking = append(asking, s)
+			continue
+		}
+		if s.waitsAtEnd() && s.beforeGap() {
+			due, again := g.nextGapRead(s)
+			if !again {
+				continue
+			}
+			t = turn{due: due, punctual: true}
+		}
 		b := batches[t]
 		if b == nil || b.size() == batchConversationsMax {
 			b = g.newBatch(t.due, t.voiding)
-			b.unlimited = t.voiding && !backlog
+			b.unlimited, b.punctual = t.voiding && !backlog, t.punctual
 			batches[t] = b
 		}
 		b.add(s)
+	}
+	if len(asking) > 0 {
+		g.askAboutGaps(asking)
 	}
 }
 

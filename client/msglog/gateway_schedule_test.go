@@ -74,6 +74,29 @@ func TestOnlySubscriptionsBehindHungWritersShareAnUnlimitedBatch(t *testing.T) {
 	}
 }
 
+func TestGapIsReadTwiceMoreAndOnlyAnAnswerEndsThat(t *testing.T) {
+	for _, failed := range []bool{false, true} {
+		reported := time.Now()
+		g := &Gateway{log: &Log{}, started: reported}
+		s := &Subscription{gateway: g, conv: &conv{issued: 100, reported: reported}, readBegan: reported}
+		s.gap = gapAnswer{span: s.unreached(), inGap: true, failed: failed}
+		var reads []time.Duration
+		for due, again := g.nextGapRead(s); again && len(reads) < 3; due, again = g.nextGapRead(s) {
+			s.readBegan, reads = due, append(reads, due.Sub(reported)/time.Second)
+		}
+		want := []time.Duration{6, 61}
+		if failed {
+			want = append(want, 122)
+		}
+		if !slices.Equal(reads, want) || s.behind() != failed {
+			t.Errorf("the question has failed: %t; the reads are after %d s, and more follow: %t", failed, reads, s.behind())
+		}
+		if s.conv.issued++; !s.behind() {
+			t.Error("the next report causes no read")
+		}
+	}
+}
+
 func TestLaterMessagesDoNotMakeOldVacanciesNew(t *testing.T) {
 	log, hung := &Log{cfg: Config{Grace: time.Second}}, time.Now().Add(-time.Hour)
 	// stop makes a subscription wait at number 1 since the fan-out hung, and then read the given rows.

@@ -39,6 +39,17 @@ func (r sqlRoom) followMany() {
 		cursor = issued
 	}
 
+	// Without a time, a gap at the end gets no void, but a number that holds a row back does.
+	r.exec("SELECT msglog_append('idle', 1, 'm1', '')")
+	for range 2 {
+		r.followsMany("'{idle}', '{1}', '{10000}', '{NULL}'", "(idle,1,.,)")
+		r.yields("(SELECT next_cursor, waiting FROM msglog_follow('idle', 1, 10000, NULL))", "(1,f)")
+	}
+	r.yields("msglog_append('idle', 3, 'late', '')", "(stored,3)")
+	r.followsMany("'{idle}', '{1}', '{10000}', '{NULL}'", "(idle,1,waiting.,)")
+	r.followsMany("'{idle}', '{1}', '{10000}', '{NULL}'", "(idle,3,.,3)")
+	r.yields("(SELECT count(*) FROM messages WHERE conversation = 'idle')", "(3)")
+
 	// Beyond the limits of a call, conversations get empty pages.
 	r.exec("SELECT msglog_append('large', 1, 'm', repeat('x', 5000000)::bytea)")
 	r.followsMany("'{large,large,large}', '{0,0,0}', '{1,1,1}', '{0,0,0}'", "(large,1,.,1) (large,1,.,1) (large,0,.,)")
@@ -52,7 +63,7 @@ func (r sqlRoom) followMany() {
 	r.failsWith(err, "has written")
 	for arguments, want := range map[string]string{
 		"'{a}', '{0,0}', '{1}', '{0}'": "needs a cursor", "NULL, NULL, NULL, NULL": "needs a cursor", "'{a}', '{NULL}', '{1}', '{0}'": "a cursor is",
-		"'{a}', '{0}', '{NULL}', '{0}'": "seqsvr reported", "'{a}', '{0}', '{1}', '{NULL}'": "seqsvr reported", "'{a}', '{0}', '{1}', '{0}', 0": "a page has",
+		"'{a}', '{0}', '{NULL}', '{0}'": "seqsvr reported", "'{a}', '{0}', '{1}', '{0}', 0": "a page has",
 	} {
 		_, err := r.db.Exec("SELECT msglog_follow_many(" + arguments + ")")
 		r.failsWith(err, want)

@@ -118,7 +118,6 @@ func (r sqlRoom) follow() {
 		cursor = issued
 	}
 	r.refuses("follow($1, 0, NULL, 0)", "that seqsvr reported")
-	r.refuses("follow($1, 0, 1, NULL)", "milliseconds")
 }
 
 func (r sqlRoom) purgeInSQL() {

@@ -58,6 +58,9 @@ type Subscription struct {
 	// voidAfter is the time before which it does not try again to void a number.
 	voidAfter time.Time
 	wait      wait
+	// gap tells whether the numbers up to the report are a gap, and readBegan is the start of the last read; see gateway_gaps.go.
+	gap       gapAnswer
+	readBegan time.Time
 }
 
 // Remove ends the subscription, and discards the messages that Next has not returned. It may be called
@@ -114,6 +117,9 @@ func (s *Subscription) behind() bool {
 	if full := len(s.unread.Messages) >= unreadMax || s.unreadBytes >= unreadBytesMax; full || s.err != nil || r.reported.IsZero() {
 		return false
 	}
+	if s.gap.rests && s.beforeGap() {
+		return false
+	}
 	return s.cursor < r.issued || (s.cursor > r.issued && !s.checked)
 }
 
@@ -141,6 +147,9 @@ func (s *Subscription) receive(p scan) {
 		s.gateway.unreadBytes += size
 	}
 	s.cursor, s.checked = p.Cursor, true
+	if s.gap.failed { // The question is repeated after each read.
+		s.gap = gapAnswer{}
+	}
 	s.unread = Page{Messages: append(s.unread.Messages, p.Messages...), Cursor: p.Cursor, Purged: s.unread.Purged || p.Purged}
 	if s.unread.hasNews() {
 		s.wake()

@@ -77,6 +77,11 @@ func TestChat(t *testing.T) {
 			must(t, err)
 			testExampleFanOut(&chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: exact}, language)
 		})
+		t.Run("Gap/"+language, func(t *testing.T) {
+			_, err := db.Exec("DROP TABLE IF EXISTS messages CASCADE;" + string(functions))
+			must(t, err)
+			testExampleGap(&chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: exact, room: "gap-" + language}, language)
+		})
 		t.Run("Load/"+language, func(t *testing.T) {
 			_, err := db.Exec("DROP TABLE IF EXISTS messages CASCADE;" + string(functions))
 			must(t, err)
@@ -96,6 +101,31 @@ func TestChat(t *testing.T) {
 			t.Errorf("only %d of %d readers missed the late message", len(wrong), len(r.readers))
 		}
 	})
+}
+
+// A declared gap costs no row and few reads, and a message inside it is still pushed.
+func testExampleGap(r *chat, language string) {
+	reader, writer := r.start(language, "follow"), r.start("go", "send")
+	pushes := func(lines int) {
+		testenv.Eventually(r.t, patience, "the push", func() bool { return len(reader.printed()) == lines })
+	}
+	r.send(writer)
+	pushes(1)
+	r.resetCosts()
+	_, err := r.numbers.Advance(r.t.Context(), client.In(r.space, r.room), 10_000)
+	must(r.t, err)
+	time.Sleep(2 * time.Second) // This is beyond the grace period.
+	if queries, _ := r.queryCost("msglog_follow_many"); queries > 2 {
+		r.t.Errorf("the gap took %d queries", queries)
+	}
+	var outcome string
+	must(r.t, r.db.QueryRow("SELECT outcome FROM msglog_append($1, 10, 'late', 'late')", r.room).Scan(&outcome))
+	if outcome != "stored" {
+		r.t.Fatalf("a number inside the gap is %s", outcome)
+	}
+	pushes(2)
+	r.send(writer)
+	pushes(3)
 }
 
 // Two processes load the same lines at once.

@@ -23,7 +23,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
-var gatewayInboxes = flag.Int("inboxes", 100_000, "the inboxes of TestLargeGateway, at least 2,000")
+var gatewayInboxes = flag.Int("inboxes", 100_000, "the inboxes of the large gateways, at least 2,000")
 
 const (
 	smallGroup, largeGroup = 20, 2000
@@ -31,7 +31,7 @@ const (
 	smallPerSecond = 50
 	joinsPerSecond = 1000
 	steadyFor      = 20 * time.Second
-	// catchUpPatience allows for the million voids after a node loss.
+	// catchUpPatience allows for the million voids of the messages after a node loss.
 	catchUpPatience = 5 * time.Minute
 	// gatewayQuery is a part of the text of the gateway's reads.
 	gatewayQuery = "found.*"
@@ -62,12 +62,9 @@ func TestLargeGateway(t *testing.T) {
 	testenv.DependOnSources(t)
 	c := startCluster(t, testenv.Binaries(t, "seqsvr", "seqctl"), 3)
 	db, port := startChatDatabase(t, "fsync=off")
-	g := startLargeGateway(&chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: "uid"})
+	g := startLargeGateway(&chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: "uid"}, time.Second)
 	small, large := g.start("go", "groups"), g.start("go", "groups")
-	for first := 0; first+largeGroup <= len(g.devices); first += largeGroup {
-		g.sendTo(large, first, largeGroup)
-		g.awaitWriter(large)
-	}
+	g.sendToAll(large)
 	g.awaitIdle("a message in every inbox")
 	_, err := db.Exec("VACUUM ANALYZE messages")
 	must(t, err)
@@ -98,6 +95,7 @@ func TestLargeGateway(t *testing.T) {
 	g.write(small, 3*time.Second, killWriter)
 	g.logDelays("a node is lost")
 	stopChurn()
+	g.sendToAll(large) // A cursor passes a gap only with the next message.
 	g.awaitIdle("the faults")
 	var gaps, voids int
 	must(t, db.QueryRow("SELECT count(*) FILTER (WHERE last_seq > seq), count(*) - count(message_id) FROM messages").Scan(&gaps, &voids))
@@ -115,6 +113,63 @@ func TestLargeGateway(t *testing.T) {
 	if queries, _ := g.queryCost("messages"); queries > 0 {
 		t.Errorf("the idle gateway made %d queries", queries)
 	}
+}
+
+// TestIdleInboxesOutlastTheirNode loses the node of 100,000 online inboxes. They must cost no row, and three reads each.
+// Two writers have taken their numbers before the loss. One goes on right after it, and the other once the gateway rests.
+func TestIdleInboxesOutlastTheirNode(t *testing.T) {
+	testenv.Long(t)
+	testenv.DependOnSources(t)
+	c := startCluster(t, testenv.Binaries(t, "seqsvr", "seqctl"), 1)
+	db, port := startChatDatabase(t, "fsync=off")
+	const grace = 15 * time.Second // The gateway must not void the writers' numbers before the loss.
+	g := startLargeGateway(&chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: "uid"}, grace)
+	g.sendToAll(g.start("go", "groups"))
+	stall := func(user int) (resumeAndAwait func()) {
+		g.room = inboxOf(user)
+		w := g.start("go", "send")
+		g.send(w)
+		g.awaitWriter(w)
+		resume, id := g.stall(w), fmt.Sprint("m", g.messages)
+		return func() {
+			resume()
+			testenv.Eventually(t, catchUpPatience, "the stalled message "+id, func() bool { return slices.Contains(g.devices[user].messages(), id) })
+		}
+	}
+	g.awaitIdle("a message in every inbox")
+	_, err := db.Exec("VACUUM ANALYZE messages")
+	must(t, err)
+	idleRows := func() (rows int) {
+		must(t, db.QueryRow("SELECT count(*) FROM messages WHERE conversation NOT IN ($1, $2)", inboxOf(0), inboxOf(1)).Scan(&rows))
+		return rows
+	}
+	before := idleRows()
+	brief, long := stall(0), stall(1)
+	g.resetCosts()
+	g.destroy(c.nodes[0])
+	c.start(c.nodes[0])
+	c.awaitReady()
+	brief()
+
+	// Each read of an idle inbox returns its last row, and so does each check before a void.
+	reads := func() (rows int) {
+		must(t, db.QueryRow("SELECT coalesce(sum(rows), 0) FROM pg_stat_statements WHERE query LIKE '%last_seq%'").Scan(&rows))
+		return rows
+	}
+	time.Sleep(time.Minute)
+	testenv.Eventually(t, catchUpPatience, "the gateway to rest", func() bool {
+		earlier := reads()
+		time.Sleep(15 * time.Second)
+		return reads() == earlier
+	})
+	const ofTheWriters = 100
+	got, rows := reads(), idleRows()-before
+	t.Logf("%d idle inboxes took %d reads and %d rows", len(g.devices), got, rows)
+	if rows != 0 || got < len(g.devices) || got > 3*len(g.devices)+ofTheWriters {
+		t.Error("want no row, and one to three reads for each")
+	}
+	long()
+	g.verify()
 }
 
 type largeGateway struct {
@@ -137,12 +192,12 @@ type device struct {
 	received []string
 }
 
-func startLargeGateway(r *chat) *largeGateway {
+func startLargeGateway(r *chat, grace time.Duration) *largeGateway {
 	ctx, stop := context.WithCancel(r.t.Context())
 	pool, err := sql.Open("postgres", "postgres://test@127.0.0.1:"+r.port+"/postgres?sslmode=disable&binary_parameters=yes")
 	must(r.t, err)
 	pool.SetMaxIdleConns(3)
-	log, err := msglog.New(pool, msglog.Config{Dialect: msglog.PostgreSQL, Space: r.space, Table: "messages"})
+	log, err := msglog.New(pool, msglog.Config{Dialect: msglog.PostgreSQL, Space: r.space, Table: "messages", Grace: grace})
 	must(r.t, err)
 	_, err = pool.Exec(log.Schema())
 	must(r.t, err)
@@ -233,6 +288,13 @@ func (g *largeGateway) sendTo(w *chatter, first, size int) (id string) {
 	_, err := fmt.Fprintln(w.stdin, id, first, size)
 	must(g.t, err)
 	return id
+}
+
+func (g *largeGateway) sendToAll(w *chatter) {
+	for first := 0; first+largeGroup <= len(g.devices); first += largeGroup {
+		g.sendTo(w, first, largeGroup)
+		g.awaitWriter(w)
+	}
 }
 
 func (g *largeGateway) randomGroup(size int) (first int) {

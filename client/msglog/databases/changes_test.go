@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/client/msglog/databases/changes"
+	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -268,4 +270,51 @@ func TestDeviceLearnsOfNewRoomsAndOwnMessagesAreNotUnread(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestSyncEndsAfterAGapAndSkipsNoLateMessage(t *testing.T) {
+	d, numbers := startSQLite(t), clienttest.Start(t, 1).Client(t, client.WithBudget(testTimeout))
+	ctx, server := startChangesWith(t, d, numbers)
+	places, db := map[string]*changes.Place{"idle": {}, "late": {}, "abandoned": {}}, d.Open(t)
+	syncs := func(want string) {
+		t.Helper()
+		var got []string
+		must(t, changes.Sync(ctx, numbers, server.Log, "conv", places, func(room string, page msglog.Page) {
+			for _, m := range page.Messages {
+				got = append(got, room+"/"+m.ID)
+			}
+		}))
+		if slices.Sort(got); strings.Join(got, " ") != want {
+			t.Fatalf("got %q, want %q", got, want)
+		}
+	}
+	syncsWithoutTheTable := func() {
+		t.Helper()
+		logtest.Exec(t, db, "ALTER TABLE messages RENAME TO away")
+		syncs("")
+		logtest.Exec(t, db, "ALTER TABLE away RENAME TO messages")
+	}
+	for _, room := range []string{"idle", "late"} {
+		_, err := server.Send(ctx, room, "a", "ann", "text")
+		must(t, err)
+	}
+	syncs("idle/a late/a")
+	_, err := numbers.AdvanceMany(ctx, []client.Target{{Key: client.Name("conv", "idle"), To: 10_000}, {Key: client.Name("conv", "late"), To: 10_000}})
+	must(t, err)
+	_, err = numbers.Alloc(ctx, client.Name("conv", "abandoned"))
+	must(t, err)
+	syncs("")
+	syncsWithoutTheTable()
+
+	logtest.Exec(t, db, "INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES ('late', 2, 2, 0, 'b')")
+	places["idle"].ReadAgain, places["late"].ReadAgain = time.Now(), time.Now() // The minute is over.
+	syncs("late/b")
+	syncsWithoutTheTable()
+	var rows int
+	if must(t, db.QueryRow("SELECT COUNT(*) FROM messages WHERE conversation = 'idle'").Scan(&rows)); rows != 1 {
+		t.Errorf("the idle room has %d rows", rows)
+	}
+	_, err = server.Send(ctx, "idle", "b", "ann", "text")
+	must(t, err)
+	syncs("idle/b")
 }

@@ -1,5 +1,6 @@
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import io.github.seqsvr.Difference;
 import io.github.seqsvr.Result;
 import io.github.seqsvr.SeqsvrClient;
 import io.github.seqsvr.SeqsvrException;
@@ -36,6 +37,8 @@ public class Chat {
     private static final int TICK_MILLIS = 50;
     private static final int ROOMS_PER_QUERY = 2000; // the functions take at most 5,000
     private static final int BATCH = 500;
+    /** An empty gap is read again so long after its report, for the sake of slow writers. */
+    private static final List<Duration> GAP_READS = List.of(Duration.ofSeconds(5), Duration.ofMinutes(1));
     private static final String SCHEMA = System.getenv().getOrDefault("MSGLOG_SCHEMA", "");
 
     /** Prepares a call of one of the log's functions, with four arguments. */
@@ -128,11 +131,27 @@ public class Chat {
         }
     }
 
-    /**
-     * A number that the watch reported, before its message was stored. The pause is in ticks. It is a power of two, so
-     * rooms that wait share their queries.
-     */
-    record Report(String room, long number, long nanos, int pause) { }
+    /** A number that the watch reported, before its message was stored. */
+    static final class Report {
+        final String room;
+        final long number;
+        final long nanos = System.nanoTime();
+        /** The pause is in ticks. It is a power of two, so rooms that wait share their queries. */
+        int pause = 1;
+        /** The room is not read until the report has this age. */
+        Duration readAfter = Duration.ZERO;
+        /** This is set once seqsvr has said that the absent numbers are not all in gaps. */
+        boolean mayVoid;
+
+        Report(String room, long number) {
+            this.room = room;
+            this.number = number;
+        }
+
+        boolean isDue(long tick) {
+            return tick % pause == 0 && System.nanoTime() - nanos >= readAfter.toNanos();
+        }
+    }
 
     /** The gateway's loop. As devices come and go, change the cursors, and call the watch's add and remove. */
     static void follow(Connection db, Space space, List<String> rooms) throws Exception {
@@ -147,29 +166,30 @@ public class Chat {
                 try {
                     long number = update.get().get();
                     if (number > cursors.get(room)) {
-                        behind.put(room, new Report(room, number, System.nanoTime(), 1));
+                        behind.put(room, new Report(room, number));
                     }
                 } catch (SeqsvrException e) { // The other rooms go on.
                     System.err.println(room + " " + e.getMessage());
                 }
             }
             long now = tick;
-            List<Report> due = behind.values().stream().filter(report -> now % report.pause() == 0).toList();
+            List<Report> due = behind.values().stream().filter(report -> report.isDue(now)).toList();
             for (int first = 0; first < due.size(); first += ROOMS_PER_QUERY) {
-                push(db, due.subList(first, Math.min(first + ROOMS_PER_QUERY, due.size())), cursors, behind);
+                push(db, space, due.subList(first, Math.min(first + ROOMS_PER_QUERY, due.size())), cursors, behind);
             }
             Thread.sleep(TICK_MILLIS);
         }
     }
 
-    static void push(Connection db, List<Report> due, Map<String, Long> cursors, Map<String, Report> behind)
+    static void push(Connection db, Space space, List<Report> due, Map<String, Long> cursors, Map<String, Report> behind)
             throws Exception {
+        long began = System.nanoTime();
+        Map<String, Long> empty = new HashMap<>();
         try (PreparedStatement read = prepare(db, "msglog_follow_many")) {
-            long now = System.nanoTime();
-            read.setArray(1, db.createArrayOf("text", due.stream().map(Report::room).toArray()));
-            read.setArray(2, db.createArrayOf("int8", due.stream().map(r -> cursors.get(r.room())).toArray()));
-            read.setArray(3, db.createArrayOf("int8", due.stream().map(Report::number).toArray()));
-            read.setArray(4, db.createArrayOf("float8", due.stream().map(r -> (now - r.nanos()) / 1e6).toArray()));
+            read.setArray(1, db.createArrayOf("text", due.stream().map(r -> r.room).toArray()));
+            read.setArray(2, db.createArrayOf("int8", due.stream().map(r -> cursors.get(r.room)).toArray()));
+            read.setArray(3, db.createArrayOf("int8", due.stream().map(r -> r.number).toArray()));
+            read.setArray(4, db.createArrayOf("float8", due.stream().map(r -> r.mayVoid ? (began - r.nanos) / 1e6 : null).toArray()));
             for (ResultSet row = read.executeQuery(); row.next();) {
                 String room = row.getString("room");
                 long cursor = row.getLong("next_cursor");
@@ -178,13 +198,41 @@ public class Chat {
                     byte[] body = row.getBytes("body");
                     System.out.println(room + " " + row.getLong("seq") + " " + (body == null ? "" : new String(body, UTF_8)));
                 }
-                cursors.put(room, cursor);
-                boolean waits = row.getBoolean("waiting") && !hasMessage;
-                behind.computeIfPresent(room, (_, r) -> cursor >= r.number() ? null
-                        : new Report(room, r.number(), r.nanos(), waits ? Math.min(2 * r.pause(), 16) : 1));
+                boolean moved = cursors.put(room, cursor) != cursor;
+                Report report = behind.get(room);
+                if (report == null || cursor >= report.number) {
+                    behind.remove(room);
+                    continue;
+                }
+                boolean waiting = row.getBoolean("waiting");
+                report.pause = waiting && !hasMessage ? Math.min(2 * report.pause, 16) : 1;
+                if (moved) {
+                    report.mayVoid = false;
+                } else if (!hasMessage && !waiting) {
+                    empty.put(room, cursor);
+                }
             }
             for (SQLWarning warning = read.getWarnings(); warning != null; warning = warning.getNextWarning()) {
                 System.err.println(warning.getMessage()); // It names a room that is stuck.
+            }
+        }
+        if (!empty.isEmpty()) {
+            askAboutGaps(space, empty, behind, began);
+        }
+    }
+
+    /** A lost machine leaves a gap in every idle inbox. It needs no voids until a message follows it. */
+    static void askAboutGaps(Space space, Map<String, Long> cursors, Map<String, Report> behind, long readBegan) {
+        for (Result<Difference> result : space.diffMany(cursors)) {
+            Report report = behind.get(result.key());
+            Difference difference = result.value();
+            if (difference == null || difference.inGaps().isEmpty()) {
+                report.pause = 16;
+            } else if (difference.inGaps().getAsLong() < difference.missing()) {
+                report.mayVoid = true;
+            } else {
+                GAP_READS.stream().filter(after -> after.toNanos() > readBegan - report.nanos).findFirst()
+                        .ifPresentOrElse(after -> report.readAfter = after, () -> behind.remove(report.room));
             }
         }
     }

@@ -13,6 +13,7 @@ import { Client, SeqsvrError } from "seqsvr";
 const tickMs = 50;
 const roomsPerQuery = 2000; // the functions take at most 5,000
 const batchSize = 500;
+const gapReadsMs = [5000, 60_000]; // An empty gap is read again so long after its report, for the sake of slow writers.
 const [command, spaceName = "", ...rooms] = process.argv.slice(2);
 const [firstRoom = ""] = rooms;
 if (command === "load" ? rooms.length !== 1 : rooms.length === 0 || (command !== "send" && command !== "follow")) {
@@ -21,7 +22,9 @@ if (command === "load" ? rooms.length !== 1 : rooms.length === 0 || (command !==
 }
 const schemaName = process.env.MSGLOG_SCHEMA;
 if (!schemaName) {
-  console.error(`set MSGLOG_SCHEMA to a schema that only ${spaceName} uses; to keep an earlier default table, set it to public`);
+  console.error(
+    `set MSGLOG_SCHEMA to a schema that only ${spaceName} uses; to keep an earlier default table, set it to public`,
+  );
   process.exit(1);
 }
 const schema = pg.escapeIdentifier(schemaName);
@@ -91,14 +94,16 @@ async function sendBatch(room, messages) {
   throw new Error(`${room} is blocked`);
 }
 
+/**
+ * A number that the watch reported, before its message was stored. The pause is in ticks. It is a power of two, so rooms
+ * that wait share their queries. mayVoid is set once seqsvr has said that the absent numbers are not all in gaps.
+ * @typedef {{room: string, number: bigint, time: number, pause: number, nextRead: number, mayVoid: boolean}} Report
+ */
+
 /** The gateway's loop. As devices come and go, change the cursors, and call the watch's add and remove. */
 async function follow() {
   const cursors = new Map(rooms.map((room) => [room, 0n]));
-  /**
-   * The numbers that the watch reported, before their messages were stored. A pause is in ticks. It is a
-   * power of two, so rooms that wait share their queries.
-   * @type {Map<string, {room: string, number: bigint, time: number, pause: number}>}
-   */
+  /** @type {Map<string, Report>} */
   const behind = new Map();
   let running = false;
 
@@ -106,27 +111,55 @@ async function follow() {
     running = true;
     for (let tick = 0; behind.size > 0; tick++) {
       await sleep(tickMs);
-      const due = [...behind.values()].filter((report) => tick % report.pause === 0);
+      const now = performance.now();
+      const due = [...behind.values()].filter((report) => tick % report.pause === 0 && report.nextRead <= now);
       while (due.length > 0) await read(due.splice(0, roomsPerQuery));
     }
     running = false;
   }
 
-  /** @param {{room: string, number: bigint, time: number}[]} due */
+  /** @param {Report[]} due */
   async function read(due) {
+    const began = performance.now();
     const { rows } = await db.query(`SELECT * FROM ${schema}.msglog_follow_many($1, $2, $3, $4)`, [
       due.map((report) => report.room),
       due.map((report) => cursors.get(report.room)),
       due.map((report) => report.number),
-      due.map((report) => performance.now() - report.time),
+      due.map((report) => (report.mayVoid ? began - report.time : null)),
     ]);
+    const empty = [];
     for (const { room, next_cursor, waiting, seq, body } of rows) {
       // A real gateway queues it for the device, and drops a device that is too slow.
       if (seq !== null) console.log(room, seq, body?.toString() ?? "");
-      cursors.set(room, BigInt(next_cursor));
+      const cursor = BigInt(next_cursor);
+      const moved = cursor !== cursors.get(room);
+      cursors.set(room, cursor);
       const report = behind.get(room);
-      if (!report || BigInt(next_cursor) >= report.number) behind.delete(room);
-      else report.pause = waiting && seq === null ? Math.min(2 * report.pause, 16) : 1;
+      if (!report || cursor >= report.number) {
+        behind.delete(room);
+        continue;
+      }
+      report.pause = waiting && seq === null ? Math.min(2 * report.pause, 16) : 1;
+      if (moved) report.mayVoid = false;
+      else if (seq === null && !waiting && report.time <= began) empty.push(report);
+    }
+    if (empty.length > 0) await askAboutGaps(empty, began);
+  }
+
+  /**
+   * A lost machine leaves a gap in every idle inbox. It needs no voids until a message follows it.
+   * @param {Report[]} empty
+   * @param {number} readBegan
+   */
+  async function askAboutGaps(empty, readBegan) {
+    const differences = await space.diffMany(empty.map(({ room }) => [room, cursors.get(room) ?? 0n]));
+    for (const [i, report] of empty.entries()) {
+      const difference = differences[i];
+      const later = gapReadsMs.find((after) => report.time + after > readBegan);
+      if (!difference || difference instanceof SeqsvrError || difference.inGaps === null) report.pause = 16;
+      else if (difference.inGaps < difference.missing) report.mayVoid = true;
+      else if (later) report.nextRead = report.time + later;
+      else if (behind.get(report.room) === report) behind.delete(report.room);
     }
   }
 
@@ -136,7 +169,7 @@ async function follow() {
       continue;
     }
     if (current <= (cursors.get(key) ?? current)) continue;
-    behind.set(key, { room: key, number: current, time: performance.now(), pause: 1 });
+    behind.set(key, { room: key, number: current, time: performance.now(), pause: 1, nextRead: 0, mayVoid: false });
     if (!running) void catchUp(); // An error ends the process.
   }
 }

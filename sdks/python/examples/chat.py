@@ -24,6 +24,7 @@ import seqsvr
 TICK = 0.05
 ROOMS_PER_QUERY = 2000  # the functions take at most 5,000
 BATCH = 500
+GAP_READS = (5, 60)  # An empty gap is read again so many seconds after its report, for the sake of slow writers.
 
 
 def in_schema(query: LiteralString) -> sql.Composed:
@@ -91,6 +92,8 @@ class Report:
     number: int
     time: float
     pause: int = 1  # in ticks. It is a power of two, so rooms that wait share their queries.
+    next_read: float = 0
+    may_void: bool = False  # It is set once seqsvr has said that the absent numbers are not all in gaps.
 
 
 async def follow(db: psycopg.AsyncConnection, space: seqsvr.AsyncSpace, rooms: list[str]) -> None:
@@ -113,20 +116,43 @@ async def follow(db: psycopg.AsyncConnection, space: seqsvr.AsyncSpace, rooms: l
                 news.clear()
                 await news.wait()
             await asyncio.sleep(TICK)
-            due = [(room, report) for room, report in behind.items() if tick % report.pause == 0]
+            now = time.monotonic()
+            due = [(room, report) for room, report in behind.items() if tick % report.pause == 0 and report.next_read <= now]
             for batch in itertools.batched(due, ROOMS_PER_QUERY, strict=False):
                 await read(dict(batch))
 
     async def read(due: dict[str, Report]) -> None:
-        waited = [(time.monotonic() - report.time) * 1000 for report in due.values()]
+        began, empty = time.monotonic(), {}
+        waited = [(began - report.time) * 1000 if report.may_void else None for report in due.values()]
         values = (list(due), [cursors[room] for room in due], [report.number for report in due.values()], waited)
-        query = in_schema("SELECT room, next_cursor, waiting, seq, body FROM {}.msglog_follow_many(%s, %s::bigint[], %s::bigint[], %s)")
+        query = in_schema(
+            "SELECT room, next_cursor, waiting, seq, body FROM {}.msglog_follow_many(%s, %s::bigint[], %s::bigint[], %s::float8[])"
+        )
         for room, cursor, waiting, seq, body in await (await db.execute(query, values)).fetchall():
             if seq is not None:  # A real gateway queues it for the device, and drops a device that is too slow.
                 print(room, seq, (body or b"").decode(errors="replace"), flush=True)
             due[room].pause = min(2 * due[room].pause, 16) if waiting and seq is None else 1
-            cursors[room] = cursor
+            if cursor > cursors[room]:
+                cursors[room], due[room].may_void = cursor, False
+            elif seq is None and not waiting:
+                empty[room] = due[room]
             if room in behind and cursor >= behind[room].number:
+                del behind[room]
+        if empty:
+            await ask_about_gaps(empty, began)
+
+    async def ask_about_gaps(empty: dict[str, Report], read_began: float) -> None:
+        """A lost machine leaves a gap in every idle inbox. It needs no voids until a message follows it."""
+        differences = await space.diff_many({room: cursors[room] for room in empty})
+        for (room, report), difference in zip(empty.items(), differences, strict=True):
+            later = [report.time + after for after in GAP_READS if report.time + after > read_began]
+            if isinstance(difference, seqsvr.SeqsvrError) or difference.in_gaps is None:
+                report.pause = 16
+            elif difference.in_gaps < difference.missing:
+                report.may_void = True
+            elif later:
+                report.next_read = later[0]
+            elif behind.get(room) is report:
                 del behind[room]
 
     await asyncio.gather(listen(), push())

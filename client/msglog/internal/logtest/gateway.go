@@ -185,6 +185,34 @@ func (d Database) gatewayDelivers(t *testing.T) {
 	}
 }
 
+func (d Database) declaredGaps(t *testing.T) {
+	g := d.startGateway(t, 20*time.Millisecond)
+	gaps := map[string]int64{"one": 1, "short": 20, "long": 10_000, "late": 10_000}
+	subs := map[string]*msglog.Subscription{}
+	for name, size := range gaps {
+		g.append(name, "a")
+		subs[name] = g.add(name, 0)
+		g.expect(subs[name], "1:a")
+		_, err := g.numbers.Advance(g.ctx, client.Name("conv", g.room(name)), 1+size)
+		must(t, err)
+	}
+	// No report announces this row, and the writer of the number before it has died.
+	notify.Pause(g.ctx, time.Second)
+	Exec(t, g.db, fmt.Sprintf("INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES ('%s', 3, 3, 0, 'late')", g.room("late")))
+	g.expect(subs["late"], "3:late")
+	for name, s := range subs {
+		var rows, want int64 = 0, 1
+		if name == "late" {
+			want = 3
+		}
+		must(t, g.db.QueryRow(fmt.Sprintf("SELECT COUNT(*) FROM messages WHERE conversation = '%s'", g.room(name))).Scan(&rows))
+		if rows != want || s.Cursor() != want {
+			t.Errorf("%s has %d rows and the cursor %d, want %d", name, rows, s.Cursor(), want)
+		}
+		g.expect(s, fmt.Sprint(g.append(name, "b"), ":b"))
+	}
+}
+
 func (d Database) gatewayOutlastsFailures(t *testing.T) {
 	g := d.startGateway(t, time.Hour)
 	s := g.add("room", 0)

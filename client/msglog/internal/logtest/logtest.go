@@ -90,6 +90,7 @@ func Run(t *testing.T, d Database) {
 	t.Run("a huge fan-out hangs within the grace period", func(t *testing.T) { d.hugeHungFanOut(t, time.Hour) })
 	t.Run("a huge fan-out hangs beyond the grace period", func(t *testing.T) { d.hugeHungFanOut(t, time.Second) })
 	t.Run("a gateway voids the numbers of many dead writers", d.manyDeadWriters)
+	t.Run("a gateway leaves declared gaps alone", d.declaredGaps)
 	t.Run("a gateway keeps up with a busy room", d.busyGateway)
 	t.Run("a gateway gives the backlog while seqsvr is down", d.backlogWithoutSeqsvr)
 	t.Run("a first burst makes one check", d.firstBurst)

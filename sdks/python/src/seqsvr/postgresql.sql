@@ -837,16 +837,16 @@ END $$;
 
 -- Like msglog_read, for a reader to which seqsvr reported the number "issued" waited_ms ago. Repeat
 -- the call until the cursor reaches that number. After the grace period it voids the number, so a
--- late writer has to take a new one, which the reader's watch reports.
+-- late writer has to take a new one, which the reader's watch reports. With a null waited_ms, it is msglog_read.
 CREATE OR REPLACE FUNCTION msglog_follow(room text, after bigint, issued bigint, waited_ms double precision, most integer DEFAULT 100)
 RETURNS SETOF msglog_page LANGUAGE plpgsql AS $$
 DECLARE
   page msglog_page;
   needed bigint[];
 BEGIN
-  PERFORM _msglog_require(issued >= 0 AND waited_ms IS NOT NULL, 'pass the number that seqsvr reported, and the milliseconds since then');
+  PERFORM _msglog_require(issued >= 0, 'pass the number that seqsvr reported');
   FOR page IN SELECT * FROM msglog_read(room, after, most) LOOP
-    IF page.seq IS NULL AND NOT page.waiting AND page.next_cursor < issued THEN
+    IF page.seq IS NULL AND NOT page.waiting AND page.next_cursor < issued AND waited_ms IS NOT NULL THEN
       page.waiting := true;
       needed := ARRAY(SELECT page.next_cursor + generate_series(1, least(issued - 1 - page.next_cursor, 32))) || issued;
       IF waited_ms >= _msglog_grace() AND _msglog_may_void(room, needed) THEN
@@ -860,6 +860,9 @@ END $$;
 -- Like msglog_follow, for many readers in one query. Returns a page for each, in the order of the arrays.
 -- A page passes at most "most" rows, including voids, so it can be empty without waiting. It is "ahead"
 -- if its cursor is negative or beyond the end of the conversation, which does not fail the others.
+--
+-- If waited_ms is null, the call voids no number at the conversation's end, and the page waits only if an absent number
+-- holds a row back. That suits a declared gap, which nobody has to pass until a row follows it.
 --
 -- A call reads at most 5,000 conversations, and begins no page after 10,000 rows or 8 MiB. The other
 -- conversations get empty pages, which the caller repeats like any that end below the reported number.
@@ -886,7 +889,7 @@ BEGIN
   PERFORM _msglog_require(cardinality(rooms) = ALL (ARRAY[cardinality(afters), cardinality(issued), cardinality(waited_ms)]),
     'each conversation needs a cursor, the number that seqsvr reported, and the milliseconds since then');
   PERFORM _msglog_require(num_nulls(VARIADIC afters) = 0, 'a cursor is 0, or the next_cursor of a page');
-  PERFORM _msglog_require(0 <= ALL (issued) AND '-Infinity' < ALL (waited_ms), 'pass the number that seqsvr reported, and the milliseconds since then');
+  PERFORM _msglog_require(0 <= ALL (issued), 'pass the number that seqsvr reported');
   PERFORM _msglog_require(most BETWEEN 1 AND 1000, 'a page has 1 to 1000 messages');
   -- See _msglog_page.
   IF rooms && _msglog_written() THEN
@@ -909,7 +912,7 @@ BEGIN
   -- keep the order of the arrays, and of each conversation's index.
   FOR place, may_void, room, next_cursor, waiting, purged, ahead, seq, message_id, body, created_ms IN
     SELECT given.i, scan.stop IS NOT NULL OR given.waited >= grace, given.name, page.reached,
-      page.reached < given.reported AND NOT page.beyond AND (scan.stop IS NOT NULL OR scan.found < most),
+      page.reached < given.reported AND NOT page.beyond AND (scan.stop IS NOT NULL OR scan.found < most AND given.waited IS NOT NULL),
       cover.floor > given.after AND NOT page.beyond, page.beyond, m.seq, m.message_id::text COLLATE "default", m.body, m.created_ms
     FROM unnest(rooms, afters, issued, waited_ms) WITH ORDINALITY given(name, after, reported, waited, i)
     CROSS JOIN LATERAL (SELECT greatest(given.after, covered) AS start, covered, floor FROM _msglog_cover(given.name, given.after) OFFSET 0) cover
