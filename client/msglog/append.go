@@ -52,7 +52,7 @@ var ErrConflict = errors.New("another message has this ID, so this one is not st
 // purged. On PostgreSQL, the ID must be UTF-8 without zero bytes. After an error that the receipt does not
 // have too, the message may be stored; repeat the call with the same ID.
 //
-// To fill Config.Columns, pass one entry to AppendBatch.
+// To fill Config.Columns, call AppendEntry.
 func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) (Receipt, error) {
 	return l.AppendWith(ctx, conversation, id, body, nil)
 }
@@ -66,11 +66,17 @@ func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) 
 // The caller cannot supply its own transaction. The Log needs to roll back when it retries, and
 // needs to see the latest commits.
 func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []byte, with func(tx *sql.Tx, seq int64) error) (Receipt, error) {
-	receipts, err := l.append(ctx, []addressed{{conversation, Entry{ID: id, Body: body}.clone()}}, with)
+	return l.AppendEntry(ctx, Entry{Conversation: conversation, ID: id, Body: body}, with)
+}
+
+// AppendEntry is like AppendWith for a message with Columns. The row has them when it is inserted, so constraints and
+// triggers see them. The callback may be nil.
+func (l *Log) AppendEntry(ctx context.Context, e Entry, with func(tx *sql.Tx, seq int64) error) (Receipt, error) {
+	receipts, err := l.append(ctx, []addressed{{e.Conversation, e.clone()}}, with)
 	if own, ok := errors.AsType[callerError](err); ok {
 		return Receipt{}, own.error
 	}
-	return receipts[0], during(err, "appending to %q", conversation)
+	return receipts[0], during(err, "appending to %q", e.Conversation)
 }
 
 // AppendMany stores one message in each of several distinct conversations, such as the inboxes of a

@@ -195,6 +195,28 @@ func (r sqlRoom) upgrade() {
 	r.yields("("+functions+"'upgraded' EXCEPT "+functions+"'public')", "")
 }
 
+// Servers of two releases deploy at the same time, and each runs its own file.
+func (r sqlRoom) concurrentInstallations() {
+	released, err := os.ReadFile("testdata/postgresql-0.12.0.sql")
+	must(r, err)
+	r = r.connect("search_path=deployed")
+	r.exec("CREATE SCHEMA deployed")
+	file := functionsFile(r.T)
+	var running sync.WaitGroup
+	for range 4 {
+		running.Go(func() {
+			if _, err := r.db.Exec(file); err != nil {
+				r.Error(err)
+			}
+		})
+	}
+	running.Wait()
+	r.exec(string(released))
+	r.store(1)
+	r.exec(file)
+	r.store(2)
+}
+
 // The owner grants no new function to PUBLIC, and has granted those of the earlier release to one role.
 func (r sqlRoom) upgradeKeepsGrants() {
 	released, err := os.ReadFile("testdata/postgresql-0.12.0.sql")
@@ -208,7 +230,8 @@ func (r sqlRoom) upgradeKeepsGrants() {
 	sender, _ := r.begin(`SET LOCAL ROLE "Sender"; SET LOCAL search_path = strict`)
 	sender.append(1, "a", "", "stored 1")
 	sender.yields("(SELECT outcome FROM msglog_append_many(ARRAY[$1, 'other'], '{1,1}', 'a', ''))", "(duplicate) (stored)", r.Name())
-	r.yields("has_function_privilege('public', 'strict._msglog_outcomes(text[], bigint[], text[], bytea[])', 'EXECUTE')", "false")
+	sender.yields("msglog_append($1, 2, 'b', '', '{}')", "(stored,2)", r.Name())
+	r.yields("has_function_privilege('public', 'strict._msglog_explain(text[], bigint[], text[], bytea[], jsonb[])', 'EXECUTE')", "false")
 }
 
 // As in release 0.6.0, a trigger finds the tables of the later schemas in the installation's path.

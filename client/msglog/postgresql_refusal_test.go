@@ -81,3 +81,23 @@ func (r sqlRoom) refusedVoids() {
 		}
 	}
 }
+
+func (r sqlRoom) columnsAtInsert() {
+	r = r.inSchema("members")
+	r.exec(`ALTER TABLE messages ADD "user" text, ADD target bigint, ADD shard integer NOT NULL DEFAULT 7,
+		ADD CONSTRAINT only_members CHECK (message_id IS NULL OR coalesce("user", '') IN ('ann', 'bo'))`)
+	r.yields(`msglog_append('a', 1, 'm1', '', '{"user": "ann"}')`, "(stored,1)")
+	r.yields(`msglog_append_many('{a,b}', '{2,1}', 'm2', '', '{"user": "bo", "target": 1}')`, "(a,stored,2) (b,stored,1)")
+	r.yields(`msglog_append_many('{a,c}', '{3,1}', 'm2', '', '{"user": "bo"}')`, "(a,duplicate,2) (c,stored,1)")
+	const owns = `ARRAY['{"user": "ann"}', '{"user": "bo", "target": "2"}']::jsonb[]`
+	r.yields(`msglog_append_rows('{a,a}', '{4,5}', '{m1,m3}', '{"",""}', `+owns+")", "(a,duplicate,1) (a,stored,5)")
+	r.yields(`msglog_append_rows('{d,d}', '{1,2}', '{m1,m2}', '{"",""}', `+owns+")", "(d,stored,1) (d,stored,2)")
+	r.yields(`(SELECT conversation, seq, "user", target, shard FROM messages ORDER BY 1, 2)`,
+		"(a,1,ann,,7) (a,2,bo,1,7) (a,3,,,7) (a,4,,,7) (a,5,bo,2,7) (b,1,bo,1,7) (c,1,bo,,7) (d,1,ann,,7) (d,2,bo,2,7)")
+	for own, want := range map[string]string{
+		`{"user": "eve"}`: "only_members", `{"seq": 9}`: "fills the column seq", `[]`: "a JSON object", `{"x) --": 1}`: "does not exist",
+	} {
+		r.fails("SELECT msglog_append('a', 6, 'm4', '', '"+own+"')", want)
+	}
+	r.fails(`SELECT msglog_append_rows('{a}', '{6}', '{m4}', '{""}', `+owns+")", "each message needs an element")
+}

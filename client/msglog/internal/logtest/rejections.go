@@ -60,6 +60,7 @@ func (d Database) rejectedEntries(t *testing.T) {
 		"a repair rejects none":          strict.repairedTable,
 		"a message is too large":         strict.tooLarge,
 		"an erased message returns":      strict.erasedMessage,
+		"a trigger sees the own columns": strict.columnsAtInsert,
 		"one row costs one void":         strict.oneVoid,
 		"consumers keep their order":     strict.consumers,
 	} {
@@ -159,6 +160,17 @@ func (s strict) brokenSequence() {
 		return // Only its primary key can be serial.
 	}
 	_ = s.appends("open open", entry("a", "1"), entry("a", "2"))
+}
+
+func (s strict) columnsAtInsert() {
+	s.trigger("NEW.message_id IS NOT NULL AND COALESCE(NEW.size, 0) <> 1", refusals[s.cfg.Dialect][0])
+	for size, want := range map[string]error{"1": nil, "2": client.ErrInvalidArgument} {
+		called := false
+		_, err := s.log().AppendEntry(s.Context(), entry("a", size, "size", size), func(*sql.Tx, int64) error { called = true; return nil })
+		if !errors.Is(err, want) || called != (want == nil) {
+			s.Errorf("the size %s: got %v; the callback has run: %t", size, err, called)
+		}
+	}
 }
 
 func (s strict) oneVoid() {

@@ -17,6 +17,9 @@ DECLARE
   callers text;
 BEGIN
 
+-- Two servers may deploy at the same moment, and would otherwise fail on each other's changes of the catalog.
+PERFORM pg_advisory_xact_lock(hashtextextended('msglog installation', 0));
+
 CREATE TABLE IF NOT EXISTS messages (
   conversation TEXT COLLATE "C" NOT NULL,
   seq BIGINT NOT NULL,
@@ -99,7 +102,8 @@ FOR callable IN
   SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace
     AND (proname || '(' || oidvectortypes(proargtypes) || ')' IN (
         '_msglog_check(text)', '_msglog_floor(text)', '_msglog_insert(text, bigint, text, bytea)', '_msglog_void(text, bigint, integer)',
-        '_msglog_store(text[], bigint[], text, bytea)', '_msglog_refused(text[], bigint[], text, bytea)')
+        '_msglog_store(text[], bigint[], text, bytea)', '_msglog_refused(text[], bigint[], text, bytea)',
+        '_msglog_write(text[], bigint[], text[], bytea[])', '_msglog_outcomes(text[], bigint[], text[], bytea[])')
       OR proname = 'msglog_row' AND prorettype <> (quote_ident(current_schema()) || '.messages')::regtype)
 LOOP
   EXECUTE 'DROP FUNCTION ' || callable;
@@ -212,10 +216,10 @@ BEGIN
   END IF;
 END $$;
 
--- Inserts a message, or a void if its ID is null, under each number. A single ID and content apply to all
--- numbers. Returns false, and changes nothing, if any number or ID is taken, another transaction is
+-- Inserts a message, or a void if its ID is null, under each number. A single ID, content and object of own
+-- columns apply to all numbers. Returns false, and changes nothing, if any number or ID is taken, another transaction is
 -- using them, or too many lower numbers are still absent. Fails if the table refuses or skips a row for another reason.
-CREATE OR REPLACE FUNCTION _msglog_write(rooms text[], numbers bigint[], ids text[], contents bytea[]) RETURNS boolean
+CREATE OR REPLACE FUNCTION _msglog_store(rooms text[], numbers bigint[], ids text[], contents bytea[], owns jsonb[] DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql SET lock_timeout = '10ms' AS $$
 DECLARE
   now_ms bigint := _msglog_now();
@@ -225,9 +229,25 @@ DECLARE
   gap_rooms text[];
   gap_belows bigint[];
   gap_ends bigint[];
+  own_names text;
+  own_values text;
 BEGIN
   PERFORM _msglog_claim(rooms[1], ids[1]);
-  IF cardinality(rooms) = 1 AND rooms[1] IS NOT NULL AND numbers[1] IS NOT NULL THEN
+  IF owns IS NOT NULL THEN
+    SELECT string_agg(format(', %I', name), ''), string_agg(format(', filled.%I', name), '') INTO own_names, own_values
+    FROM (SELECT DISTINCT jsonb_object_keys(own) FROM unnest(owns) own) keys(name);
+  END IF;
+  IF own_names IS NOT NULL THEN
+    -- The statement lists only the given columns, so that the others get their defaults.
+    EXECUTE format('INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id, body%s)
+      SELECT given.room, given.number, given.number, $6, CASE cardinality($3) WHEN 1 THEN $3[1] ELSE given.id END,
+        CASE cardinality($3) WHEN 1 THEN $4[1] ELSE given.content END%s
+      FROM unnest($1, $2, $3, $4, $5) given(room, number, id, content, own),
+        jsonb_populate_record(NULL::messages, CASE cardinality($3) WHEN 1 THEN $5[1] ELSE given.own END) filled
+      ORDER BY given.room COLLATE "C", given.number', own_names, own_values)
+    USING rooms, numbers, ids, contents, owns, now_ms;
+    GET DIAGNOSTICS counted = ROW_COUNT;
+  ELSIF cardinality(rooms) = 1 AND rooms[1] IS NOT NULL AND numbers[1] IS NOT NULL THEN
     -- This is the usual call, and its statements cost half as much without arrays.
     INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id, body)
     VALUES (rooms[1], numbers[1], numbers[1], now_ms, ids[1], contents[1]);
@@ -421,7 +441,7 @@ BEGIN
   PERFORM _msglog_check_voids(rooms, firsts, lasts);
   PERFORM _msglog_note_written(rooms);
   SELECT array_agg(room), array_agg(high) INTO gap_rooms, gap_ends FROM unnest(rooms, firsts, lasts) vacancies(room, low, high) WHERE high - low >= 32;
-  IF gap_rooms IS NOT NULL AND NOT _msglog_write(gap_rooms, gap_ends, '{NULL}', '{NULL}') THEN
+  IF gap_rooms IS NOT NULL AND NOT _msglog_store(gap_rooms, gap_ends, '{NULL}', '{NULL}') THEN
     RAISE SQLSTATE 'ML000';
   END IF;
   -- A deferred constraint would otherwise fail the commit. The trial is undone, because the setting would outlast this call.
@@ -631,6 +651,14 @@ BEGIN
   PERFORM _msglog_require(count(DISTINCT name COLLATE "C") = count(*), 'a conversation is listed twice') FROM unnest(rooms) name;
 END $$;
 
+-- Raises an error unless each element is null, or an object without the log's columns. The insert finds unknown columns.
+CREATE OR REPLACE FUNCTION _msglog_check_columns(owns jsonb[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  PERFORM _msglog_require(jsonb_typeof(own) = 'object', 'pass the own columns as a JSON object') FROM unnest(owns) own WHERE own IS NOT NULL;
+  PERFORM _msglog_require(name <> ALL ('{conversation,seq,last_seq,created_ms,message_id,body}'), format('the log fills the column %I itself', name))
+  FROM unnest(owns) own, jsonb_object_keys(own) name;
+END $$;
+
 -- Tells whether an append to one conversation may skip _msglog_check_append, whose queries cost more than
 -- storing the message.
 CREATE OR REPLACE FUNCTION _msglog_valid_append(room text, number bigint, id text) RETURNS boolean LANGUAGE sql STABLE AS $$
@@ -639,9 +667,9 @@ CREATE OR REPLACE FUNCTION _msglog_valid_append(room text, number bigint, id tex
     AND current_setting('transaction_read_only') = 'off' AND has_any_column_privilege('messages'::regclass, 'INSERT')
 $$;
 
--- Returns the outcomes of an append that _msglog_write has refused. It stores the messages of as many conversations
+-- Returns the outcomes of an append that _msglog_store has refused. It stores the messages of as many conversations
 -- as it can, each whole or not at all. It never repeats the same insert, which would double the wait for a lock.
-CREATE OR REPLACE FUNCTION _msglog_outcomes(rooms text[], numbers bigint[], ids text[], contents bytea[])
+CREATE OR REPLACE FUNCTION _msglog_explain(rooms text[], numbers bigint[], ids text[], contents bytea[], owns jsonb[])
 RETURNS TABLE (room text, outcome text, stored_seq bigint) LANGUAGE plpgsql AS $$
 DECLARE
   single boolean := cardinality(ids) = 1;
@@ -696,7 +724,7 @@ BEGIN
 
   -- If this fails, readers void the numbers after the grace period.
   BEGIN
-    PERFORM _msglog_write(array_agg(name), array_agg(number), '{NULL}', '{NULL}')
+    PERFORM _msglog_store(array_agg(name), array_agg(number), '{NULL}', '{NULL}')
     FROM unnest(rooms, numbers, unused) given(name, number, free) WHERE free HAVING count(*) > 0;
   EXCEPTION WHEN OTHERS OR assert_failure THEN
     RAISE WARNING USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM;
@@ -707,14 +735,15 @@ BEGIN
   FOR part IN
     SELECT array_agg(name) AS names, array_agg(number) AS seqs, array_agg(i) AS places,
       CASE WHEN single THEN ids ELSE array_agg(id) END AS ids,
-      CASE WHEN single THEN contents ELSE array_agg(CASE WHEN id IS NOT NULL THEN content END) END AS contents
+      CASE WHEN single THEN contents ELSE array_agg(CASE WHEN id IS NOT NULL THEN content END) END AS contents,
+      CASE WHEN single THEN owns ELSE array_agg(CASE WHEN id IS NOT NULL THEN own END) END AS owns
     FROM (
       SELECT *, (rank() OVER (ORDER BY name COLLATE "C") - 1) * 8 / count(*) OVER () AS eighth
-      FROM unnest(rooms, numbers, new_ids, contents, storable) WITH ORDINALITY given(name, number, id, content, allowed, i)
+      FROM unnest(rooms, numbers, new_ids, contents, owns, storable) WITH ORDINALITY given(name, number, id, content, own, allowed, i)
       WHERE allowed
     ) rest GROUP BY eighth HAVING count(id) < cardinality(rooms) ORDER BY eighth
   LOOP
-    CONTINUE WHEN NOT _msglog_write(part.names, part.seqs, part.ids, part.contents);
+    CONTINUE WHEN NOT _msglog_store(part.names, part.seqs, part.ids, part.contents, part.owns);
     FOREACH place IN ARRAY part.places LOOP
       outcomes[place] := coalesce(outcomes_if_stored[place], outcomes[place]);
       seqs[place] := seqs_if_stored[place];
@@ -725,34 +754,41 @@ END $$;
 
 -- The calls.
 
--- Stores a message under a number from seqsvr. The outcome is one of:
+-- Stores a message under a number from seqsvr. "own" is null, or has the values of the application's columns. The outcome is one of:
 --
 --   stored     The message has this number, once the transaction commits.
 --   duplicate  A message with this ID is stored already, as stored_seq.
 --   conflict   Likewise, but its body differs. This body is not stored.
 --   taken      Readers have passed the number. Allocate another, with a new request ID.
 --   wait       Repeat the call with the same number, after a pause.
-CREATE OR REPLACE FUNCTION msglog_append(room text, number bigint, id text, content bytea, OUT outcome text, OUT stored_seq bigint)
+CREATE OR REPLACE FUNCTION msglog_append(room text, number bigint, id text, content bytea, own jsonb, OUT outcome text, OUT stored_seq bigint)
 LANGUAGE plpgsql AS $$
+DECLARE
+  owns jsonb[];
 BEGIN
   content := coalesce(content, ''); -- Only an erasure makes a body null.
   IF _msglog_valid_append(room, number, id) IS NOT TRUE THEN
     PERFORM _msglog_check_append(ARRAY[room], ARRAY[number], id);
   END IF;
-  IF _msglog_write(ARRAY[room], ARRAY[number], ARRAY[id], ARRAY[content]) THEN
+  IF own IS NOT NULL THEN
+    owns := ARRAY[own];
+    PERFORM _msglog_check_columns(owns);
+  END IF;
+  IF _msglog_store(ARRAY[room], ARRAY[number], ARRAY[id], ARRAY[content], owns) THEN
     outcome := 'stored';
     stored_seq := number;
   ELSE
-    SELECT one.outcome, one.stored_seq INTO outcome, stored_seq FROM _msglog_outcomes(ARRAY[room], ARRAY[number], ARRAY[id], ARRAY[content]) one;
+    SELECT one.outcome, one.stored_seq INTO outcome, stored_seq FROM _msglog_explain(ARRAY[room], ARRAY[number], ARRAY[id], ARRAY[content], owns) one;
   END IF;
 END $$;
 
 -- Stores one message in several conversations, each under its own number. Returns an outcome of
 -- msglog_append for each, in the order of the arrays.
-CREATE OR REPLACE FUNCTION msglog_append_many(rooms text[], numbers bigint[], id text, content bytea)
+CREATE OR REPLACE FUNCTION msglog_append_many(rooms text[], numbers bigint[], id text, content bytea, own jsonb)
 RETURNS TABLE (room text, outcome text, stored_seq bigint) LANGUAGE plpgsql AS $$
 DECLARE
   one_room boolean := cardinality(rooms) = 1 AND cardinality(numbers) = 1 AND _msglog_valid_append(rooms[1], numbers[1], id);
+  owns jsonb[];
 BEGIN
   content := coalesce(content, '');
   IF one_room IS NOT TRUE THEN
@@ -761,8 +797,12 @@ BEGIN
       RETURN;
     END IF;
   END IF;
-  IF NOT _msglog_write(rooms, numbers, ARRAY[id], ARRAY[content]) THEN
-    RETURN QUERY SELECT * FROM _msglog_outcomes(rooms, numbers, ARRAY[id], ARRAY[content]);
+  IF own IS NOT NULL THEN
+    owns := ARRAY[own];
+    PERFORM _msglog_check_columns(owns);
+  END IF;
+  IF NOT _msglog_store(rooms, numbers, ARRAY[id], ARRAY[content], owns) THEN
+    RETURN QUERY SELECT * FROM _msglog_explain(rooms, numbers, ARRAY[id], ARRAY[content], owns);
   ELSIF one_room THEN
     room := rooms[1];
     outcome := 'stored';
@@ -778,7 +818,7 @@ END $$;
 --
 -- A conversation's new messages are stored together, or all get "wait" or "taken". After "wait", repeat all its entries
 -- with the same numbers. After "taken", allocate a new range for them.
-CREATE OR REPLACE FUNCTION msglog_append_batch(rooms text[], numbers bigint[], ids text[], contents bytea[])
+CREATE OR REPLACE FUNCTION msglog_append_rows(rooms text[], numbers bigint[], ids text[], contents bytea[], owns jsonb[])
 RETURNS TABLE (room text, outcome text, stored_seq bigint) LANGUAGE plpgsql AS $$
 BEGIN
   PERFORM _msglog_require(cardinality(rooms) <= 500, 'a batch has at most 500 messages');
@@ -795,11 +835,36 @@ BEGIN
   -- The helpers index these arrays from 1.
   ids := ARRAY(SELECT unnest(ids));
   contents := ARRAY(SELECT coalesce(content, '') FROM unnest(contents) content);
-  IF _msglog_write(rooms, numbers, ids, contents) THEN
+  IF owns IS NOT NULL THEN
+    PERFORM _msglog_require(cardinality(owns) = cardinality(rooms), 'each message needs an element in the array of own columns');
+    PERFORM _msglog_check_columns(owns);
+    owns := ARRAY(SELECT unnest(owns));
+  END IF;
+  IF _msglog_store(rooms, numbers, ids, contents, owns) THEN
     RETURN QUERY SELECT name, 'stored', number FROM unnest(rooms, numbers) given(name, number);
   ELSE
-    RETURN QUERY SELECT * FROM _msglog_outcomes(rooms, numbers, ids, contents);
+    RETURN QUERY SELECT * FROM _msglog_explain(rooms, numbers, ids, contents, owns);
   END IF;
+END $$;
+
+-- These are the appends without own columns. Default arguments would have to replace them, and grants may depend on them.
+-- The batch has no overload, because the installations of earlier releases refer to it by its name alone.
+CREATE OR REPLACE FUNCTION msglog_append(room text, number bigint, id text, content bytea, OUT outcome text, OUT stored_seq bigint)
+LANGUAGE plpgsql AS $$
+BEGIN
+  SELECT * INTO outcome, stored_seq FROM msglog_append(room, number, id, content, NULL);
+END $$;
+
+CREATE OR REPLACE FUNCTION msglog_append_many(rooms text[], numbers bigint[], id text, content bytea)
+RETURNS TABLE (room text, outcome text, stored_seq bigint) LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN QUERY SELECT * FROM msglog_append_many(rooms, numbers, id, content, NULL);
+END $$;
+
+CREATE OR REPLACE FUNCTION msglog_append_batch(rooms text[], numbers bigint[], ids text[], contents bytea[])
+RETURNS TABLE (room text, outcome text, stored_seq bigint) LANGUAGE plpgsql AS $$
+BEGIN
+  RETURN QUERY SELECT * FROM msglog_append_rows(rooms, numbers, ids, contents, NULL);
 END $$;
 
 -- Gives back a number from seqsvr that its writer will not use, so that readers need not wait for it. The outcome is one of:
@@ -811,7 +876,7 @@ CREATE OR REPLACE FUNCTION msglog_void(room text, number bigint, OUT outcome tex
 BEGIN
   PERFORM _msglog_check(ARRAY[room]);
   PERFORM _msglog_require(number > 0, 'a number is at least 1');
-  IF _msglog_write(ARRAY[room], ARRAY[number], '{NULL}', '{NULL}') THEN
+  IF _msglog_store(ARRAY[room], ARRAY[number], '{NULL}', '{NULL}') THEN
     outcome := 'voided';
   ELSE
     SELECT CASE WHEN covered >= number OR in_history THEN 'taken' ELSE 'wait' END INTO outcome
@@ -850,7 +915,7 @@ BEGIN
       page.waiting := true;
       needed := ARRAY(SELECT page.next_cursor + generate_series(1, least(issued - 1 - page.next_cursor, 32))) || issued;
       IF waited_ms >= _msglog_grace() AND _msglog_may_void(room, needed) THEN
-        PERFORM _msglog_write(ARRAY[room], ARRAY[issued], '{NULL}', '{NULL}');
+        PERFORM _msglog_store(ARRAY[room], ARRAY[issued], '{NULL}', '{NULL}');
       END IF;
     END IF;
     RETURN NEXT page;
@@ -1039,8 +1104,9 @@ EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
 END $$;
 
 IF callers IS NOT NULL THEN
-  EXECUTE 'GRANT EXECUTE ON FUNCTION _msglog_valid_append, _msglog_check_append, _msglog_write, _msglog_outcomes, _msglog_history, '
-    || '_msglog_check_voids, msglog_visible, msglog_append_batch, msglog_row, msglog_void TO ' || callers;
+  EXECUTE 'GRANT EXECUTE ON FUNCTION _msglog_valid_append, _msglog_check_append, _msglog_check_columns, _msglog_store, _msglog_explain, '
+    || '_msglog_history, _msglog_check_voids, msglog_visible, msglog_append_batch, msglog_append_rows, msglog_row, msglog_void, '
+    || 'msglog_append(text, bigint, text, bytea, jsonb), msglog_append_many(text[], bigint[], text, bytea, jsonb) TO ' || callers;
 END IF;
 
 -- These settings last for the duration of a call.
@@ -1053,7 +1119,7 @@ END IF;
 -- otherwise. It gives the remaining small sorts a huge cost, which must not start the JIT compiler.
 FOR callable IN
   SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace
-    AND proname ~ '^msglog_(append|append_many|append_batch|void|row|read|follow|follow_many|tail|before|unread|latest|purge)$'
+    AND proname ~ '^msglog_(append|append_many|append_batch|append_rows|void|row|read|follow|follow_many|tail|before|unread|latest|purge)$'
 LOOP
   EXECUTE 'ALTER FUNCTION ' || callable || ' SET search_path = ' || quote_ident(current_schema()) || ', pg_temp'
     || ' SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan';
@@ -1062,7 +1128,7 @@ END LOOP;
 -- The helpers that write fire the application's triggers, which may need the installation's whole
 -- path. The calls must not have it: after the schema is renamed, they could find another log there.
 FOR callable IN
-  SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace AND proname ~ '^_msglog_(write|fill|fill_holes|delete)$'
+  SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace AND proname ~ '^_msglog_(store|fill|fill_holes|delete)$'
 LOOP
   EXECUTE 'ALTER FUNCTION ' || callable || ' SET search_path = '
     || (SELECT string_agg(quote_ident(name), ', ') FROM unnest(current_schemas(false)) name) || ', pg_temp';
