@@ -2,20 +2,27 @@ package databases
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/client/msglog/databases/changes"
+	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -34,17 +41,41 @@ type team struct {
 	numbers *client.Client
 	server  *changes.Server
 	gateway *msglog.Gateway
-	// messages has each room's messages in order. A deleted one has no text.
-	messages map[string][]*modelMessage
+	db      *sql.DB
+	table   string
+	// backup is the model at the time of the table's copy, or nil.
+	backup *model
 
 	mu sync.Mutex // guards leftAt and the phones' accounts
+	model
+}
+
+// model is what the table says. Its maps of users and rooms have the user first.
+type model struct {
+	// messages has each room's messages in order. A deleted one has no text.
+	messages map[string][]*modelMessage
 	// leftAt has the step since which a user is out of a room. It is set after Leave, and deleted before Join.
 	leftAt map[[2]string]int
+	// earlier counts the messages before a user's latest join, and purged those that a room has lost to purges.
+	earlier map[[2]string]int
+	purged  map[string]int
+}
+
+func (m *model) clone() *model {
+	c := &model{map[string][]*modelMessage{}, maps.Clone(m.leftAt), maps.Clone(m.earlier), maps.Clone(m.purged)}
+	for room, messages := range m.messages {
+		for _, message := range messages {
+			c.messages[room] = append(c.messages[room], new(*message))
+		}
+	}
+	return c
 }
 
 type modelMessage struct {
 	seq          int64
 	sender, text string
+	// unreachable is set if the message was purged before its sender was erased.
+	unreachable bool
 }
 
 // phone is a device. disconnect is nil while it is offline.
@@ -62,23 +93,55 @@ func TestEveryDeviceShowsWhatANewOneWouldAndNothingAfterLeaving(t *testing.T) {
 }
 
 func startTeam(t *testing.T, d database, table string) *team {
-	m := &team{T: t, ctx: testenv.Within(t, testTimeout), messages: map[string][]*modelMessage{}, leftAt: map[[2]string]int{}}
+	m := &team{T: t, ctx: testenv.Within(t, testTimeout), db: d.Open(t), table: table}
+	m.model = model{map[string][]*modelMessage{}, map[[2]string]int{}, map[[2]string]int{}, map[string]int{}}
 	m.numbers = clienttest.Start(t, 1).Client(t, client.WithBudget(testTimeout))
-	db := d.Open(t)
-	db.SetMaxOpenConns(8)
+	m.db.SetMaxOpenConns(8)
 	var err error
-	m.server, err = changes.NewServer(db, msglog.Config{Dialect: d.Dialect, Numbers: m.numbers, Space: "conv", Table: table, Grace: 300 * time.Millisecond})
+	m.server, err = changes.NewServer(m.db, msglog.Config{Dialect: d.Dialect, Numbers: m.numbers, Space: "conv", Table: table, Grace: 300 * time.Millisecond})
 	must(t, err)
 	must(t, m.server.Migrate(m.ctx))
-	m.gateway, err = m.server.NewGateway(m.ctx, m.numbers, nil)
-	must(t, err)
-	t.Cleanup(m.gateway.Close)
+	m.startGateway()
+	t.Cleanup(func() { m.gateway.Close() })
 	for _, user := range teamUsers {
 		for _, room := range teamRooms {
 			m.leftAt[[2]string{user, room}] = 0
 		}
 	}
 	return m
+}
+
+func (m *team) startGateway() {
+	var err error
+	m.gateway, err = m.server.NewGateway(m.ctx, m.numbers, nil)
+	must(m, err)
+}
+
+// backUpOrRestore copies the table, or puts the last copy back. The servers are stopped for that, but seqsvr runs on.
+func (m *team) backUpOrRestore(phones []*phone) {
+	for _, p := range phones {
+		if p.disconnect != nil && m.backup != nil {
+			p.disconnect()
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	copied := m.table + "_copy"
+	if m.backup == nil {
+		logtest.Exec(m, m.db, "CREATE TABLE "+copied+" AS SELECT * FROM "+m.table)
+		m.backup = m.clone()
+		return
+	}
+	m.gateway.Close()
+	logtest.Exec(m, m.db, "DELETE FROM "+m.table, "INSERT INTO "+m.table+" SELECT * FROM "+copied, "DROP TABLE "+copied)
+	for room, purged := range m.purged { // The manual says to repeat the purges.
+		if n := min(purged, len(m.backup.messages[room])); n > 0 {
+			must(m, m.server.Purge(m.ctx, room, m.backup.messages[room][n-1].seq))
+			m.backup.purged[room] = n
+		}
+	}
+	m.model, m.backup = *m.backup, nil
+	m.startGateway()
 }
 
 func (m *team) play(random *rand.Rand) {
@@ -88,9 +151,14 @@ func (m *team) play(random *rand.Rand) {
 		phones = append(phones, m.newPhone(user), m.newPhone(user))
 	}
 	for step := 1; step <= 150; step++ {
-		if random.IntN(5) == 0 {
-			m.toggle(phones[random.IntN(len(phones))], random)
-		} else {
+		switch p, choice := phones[random.IntN(len(phones))], random.IntN(30); {
+		case choice == 0:
+			m.backUpOrRestore(phones)
+		case choice < 8 && p.disconnect == nil:
+			m.connect(p)
+		case choice < 8:
+			p.disconnect()
+		default:
 			m.act(step, random)
 		}
 	}
@@ -112,15 +180,19 @@ func (m *team) play(random *rand.Rand) {
 func (m *team) act(step int, random *rand.Rand) {
 	user, room, id := teamUsers[random.IntN(len(teamUsers))], teamRooms[random.IntN(len(teamRooms))], fmt.Sprint(idPrefix, step)
 	target := &modelMessage{}
-	if all := m.messages[room]; len(all) > 0 {
+	if all := m.messages[room][m.purged[room]:]; len(all) > 0 {
 		target = all[random.IntN(len(all))]
 	}
-	switch action := random.IntN(20); {
+	switch action := random.IntN(21); {
+	case action == 20 && target.seq > 0:
+		must(m, m.server.Purge(m.ctx, room, target.seq))
+		m.purged[room] = 1 + slices.Index(m.messages[room], target)
 	case action < 4:
 		m.mu.Lock()
 		delete(m.leftAt, [2]string{user, room})
 		m.mu.Unlock()
 		must(m, m.server.Join(m.ctx, user, id, room))
+		m.earlier[[2]string{user, room}] = len(m.messages[room])
 	case action < 7:
 		if random.IntN(2) == 0 { // A writer of the feed dies, so that the feed lags behind the room.
 			_, err := m.numbers.Alloc(m.ctx, client.Name("conv", changes.Feed(user)))
@@ -134,9 +206,11 @@ func (m *team) act(step int, random *rand.Rand) {
 		m.mu.Unlock()
 	case action < 8:
 		must(m, m.server.Erase(m.ctx, room, user))
-		for _, message := range m.messages[room] {
-			if message.sender == user {
+		for i, message := range m.messages[room] {
+			if message.sender == user && i >= m.purged[room] {
 				message.text = ""
+			} else if message.sender == user && message.text != "" {
+				message.unreachable = true
 			}
 		}
 	case action < 11 && target.text != "":
@@ -148,7 +222,7 @@ func (m *team) act(step int, random *rand.Rand) {
 	default:
 		seq, err := m.server.Send(m.ctx, room, id, user, id)
 		must(m, err)
-		m.messages[room] = append(m.messages[room], &modelMessage{seq, user, id})
+		m.messages[room] = append(m.messages[room], &modelMessage{seq: seq, sender: user, text: id})
 	}
 }
 
@@ -161,21 +235,6 @@ func (m *team) newPhone(user string) *phone {
 		}
 	})
 	return p
-}
-
-// toggle connects or disconnects a phone. Sometimes it has rows that a restore has taken from the server.
-func (m *team) toggle(p *phone, random *rand.Rand) {
-	if p.disconnect != nil {
-		p.disconnect()
-		return
-	}
-	names := append([]string{changes.Feed(p.User)}, teamRooms...)
-	if i := random.IntN(3 * len(names)); i < len(names) && p.Cursors[names[i]] > 0 {
-		const lost = 1_000_000
-		row := msglog.Message{Seq: lost, Body: []byte("lost"), Columns: map[string]string{"kind": "joined"}}
-		p.Receive(names[i], msglog.Page{Messages: []msglog.Message{row}, Cursor: lost})
-	}
-	m.connect(p)
 }
 
 func (m *team) connect(p *phone) {
@@ -225,22 +284,82 @@ func (m *team) check(p *phone, last map[string]int64) (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for name, seq := range last {
-		if p.Cursors[name] < seq {
+		// A device gets no row from before its user has joined.
+		anyFollows := name == changes.Feed(p.User) || len(m.messages[name]) > max(m.earlier[[2]string{p.User, name}], m.purged[name])
+		if anyFollows && p.Cursors[name] != seq {
 			return fmt.Errorf("a device of %s is at %d of %d in %s", p.User, p.Cursors[name], seq, name)
 		}
 	}
-	for _, room := range append([]string{"lost"}, teamRooms...) {
+	for _, room := range teamRooms {
+		device, listed := p.Rooms[room]
+		got := device.Screen()
 		var want []changes.Shown
 		_, out := m.leftAt[[2]string{p.User, room}]
-		for _, message := range m.messages[room] {
-			if message.text != "" && !out {
+		for i, message := range m.messages[room] {
+			if message.unreachable {
+				got = slices.DeleteFunc(got, func(s changes.Shown) bool { return s.Seq == message.seq })
+			}
+			// A device may keep a purged message, but only with its last text.
+			kept := slices.ContainsFunc(got, func(s changes.Shown) bool { return s.Seq == message.seq })
+			if message.text != "" && !out && i >= m.earlier[[2]string{p.User, room}] && (i >= m.purged[room] || kept) {
 				want = append(want, changes.Shown{Seq: message.seq, Text: message.text})
 			}
 		}
-		device, listed := p.Rooms[room]
-		if got := device.Screen(); fmt.Sprint(got) != fmt.Sprint(want) || listed != (!out && room != "lost") {
+		if fmt.Sprint(got) != fmt.Sprint(want) || listed == out {
 			err = errors.Join(err, fmt.Errorf("a device of %s shows %v in %s, want %v; it lists the room: %t", p.User, got, room, want, listed))
 		}
 	}
 	return err
+}
+
+// queryCounter counts the queries whose text contains "kind IN", which only that of the membership does.
+type queryCounter struct{ atomic.Int64 }
+
+func (c *queryCounter) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.TraceQueryStartData) context.Context {
+	if strings.Contains(query.SQL, "kind IN") {
+		c.Add(1)
+	}
+	return ctx
+}
+
+func (*queryCounter) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+
+func TestViewersOfABusyRoomCostNoMembershipQuery(t *testing.T) {
+	const viewers, room = 200, "lobby"
+	d, counted := startPostgreSQL(t), &queryCounter{}
+	config, err := pgx.ParseConfig(d.Source)
+	must(t, err)
+	config.Tracer = counted
+	d.Source = stdlib.RegisterConnConfig(config)
+	m := startTeam(t, d, "busy")
+	send := func(text string) {
+		_, err := m.server.Send(m.ctx, room, text, "host", text)
+		must(t, err)
+	}
+	send("history")
+	var phones []*phone
+	for i := range viewers {
+		must(t, m.server.Join(m.ctx, fmt.Sprint(i), "join", room))
+		phones = append(phones, m.newPhone(fmt.Sprint(i)))
+	}
+	show := func(messages int) {
+		testenv.Eventually(t, testTimeout/2, fmt.Sprint("all viewers to show ", messages, " messages"), func() bool {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			return !slices.ContainsFunc(phones, func(p *phone) bool { return len(p.Rooms[room].Screen()) != messages })
+		})
+	}
+	send("welcome")
+	show(1)
+	if n := counted.Swap(0); n != viewers {
+		t.Errorf("the joins took %d membership queries", n)
+	}
+	must(t, m.server.Leave(m.ctx, "offline", "leave", room))
+	for i := range 10 {
+		send(fmt.Sprint("message ", i))
+	}
+	show(11)
+	if n := counted.Load(); n > 0 {
+		t.Errorf("ten messages took %d membership queries", n)
+	}
 }

@@ -31,7 +31,10 @@ func startChangesWith(t *testing.T, d database, numbers *client.Client) (context
 	t.Cleanup(cancel)
 	server, err := changes.NewServer(d.Open(t), msglog.Config{Dialect: d.Dialect, Numbers: numbers, Space: "conv", Table: "messages", ShareTransactions: true})
 	must(t, err)
-	must(t, server.Migrate(ctx))
+	// Two servers deploy at the same moment, and one deploys again.
+	other := make(chan error)
+	go func() { other <- server.Migrate(ctx) }()
+	must(t, errors.Join(server.Migrate(ctx), <-other, server.Migrate(ctx)))
 	return ctx, server
 }
 
@@ -252,7 +255,6 @@ func TestDeviceLearnsOfNewRoomsAndOwnMessagesAreNotUnread(t *testing.T) {
 		send("lobby", "bo", "early")
 		must(t, server.Join(ctx, "ann", "j1", "lobby"))
 		expect("feed:ann lobby")
-		expect("lobby early")
 		send("lobby", "ann", "own")
 		expect("lobby own")
 		must(t, server.Leave(ctx, "ann", "l1", "lobby"))

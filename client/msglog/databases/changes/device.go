@@ -11,7 +11,8 @@ import (
 // Account is what a device knows of all its user's rooms. Store its cursors and its rooms in one transaction.
 type Account struct {
 	User string
-	// Cursors has the argument of Push, and Rooms the contents of each room that the user has joined.
+	// Cursors has the argument of Push, which is the number of each conversation's last row, or 0. Rooms has
+	// the contents of each room that the user has joined.
 	Cursors map[string]int64
 	Rooms   map[string]Device
 }
@@ -19,14 +20,13 @@ type Account struct {
 // NewAccount returns the Account of a new device.
 func NewAccount(user string) *Account { return &Account{user, map[string]int64{}, map[string]Device{}} }
 
-// Receive takes a page from Push. One with the cursor 0 means that the server has lost rows, and sends the room again.
+// Receive takes a page from Push. One with the cursor 0 means that the server no longer has the device's last row,
+// and sends the conversation again.
 func (a *Account) Receive(room string, page msglog.Page) {
 	switch isFeed := room == Feed(a.User); {
 	case page.Cursor == 0 && isFeed:
 		clear(a.Cursors)
 		clear(a.Rooms)
-	case page.Cursor == 0:
-		a.Rooms[room] = Device{}
 	case isFeed:
 		for _, m := range page.Messages {
 			switch named := string(m.Body); m.Columns["kind"] {
@@ -38,12 +38,15 @@ func (a *Account) Receive(room string, page msglog.Page) {
 			}
 		}
 	default:
-		if a.Rooms[room] == nil {
-			a.Rooms[room] = Device{}
+		// The purged rows may have changed or deleted any message that the device has.
+		if a.Rooms[room] == nil || page.Cursor == 0 || page.Purged {
+			a.Cursors[room], a.Rooms[room] = 0, Device{}
 		}
 		a.Rooms[room].Apply(page.Messages...)
 	}
-	a.Cursors[room] = page.Cursor
+	if n := len(page.Messages); n > 0 {
+		a.Cursors[room] = page.Messages[n-1].Seq
+	}
 }
 
 // Device is what a device knows of a room. Give it the rows from its cursor, the pages of history and their reactions,
@@ -78,6 +81,7 @@ func (d Device) Apply(rows ...msglog.Message) {
 			}
 		case deletion:
 			d.item(target).deleted = true
+		case left: // It concerns only Push.
 		default:
 			own := d.item(m.Seq)
 			own.present, own.target, own.deleted = true, target, own.deleted || m.Body == nil

@@ -3,9 +3,13 @@
 //
 // A change is an ordinary row whose column target names the changed message. It reaches every device by the same
 // cursor as messages do. Config.Visible keeps it out of unread counts, previews and pages of history.
+//
+// A trigger that admits only a room's members sees each row's sender. It must also pass voids, feeds, and the kinds
+// "deletion" and "left", because a former member's text can still be erased.
 package changes
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
@@ -42,30 +46,45 @@ type Server struct {
 
 // NewServer returns a Server for the table that Migrate creates.
 func NewServer(db *sql.DB, cfg msglog.Config) (*Server, error) {
-	// A message's body is its latest text, and version is the number of that edit.
+	// A message's body is its latest text, and version is the number of that edit. For the rows of feeds, see rooms.go.
 	cfg.Columns = []string{"sender", "kind", "target", "version"}
 	cfg.Visible = visible
 	log, err := msglog.New(db, cfg)
 	return &Server{log, db, cfg.Dialect, cfg.Table}, err
 }
 
-// Migrate creates the table. The indexes keep a room's many reactions out of the way of its messages.
+// Migrate creates what the table lacks, so every deployment can run it. The indexes keep a room's many reactions out
+// of the way of its messages.
 func (s *Server) Migrate(ctx context.Context) error {
-	statements, prefix := []string{s.Schema()}, strings.ReplaceAll(s.table, ".", "_")+"_"
+	// A step's probe fails unless the step is done. A step without a probe can be repeated.
+	type step struct{ statement, probe string }
+	steps := []step{{statement: s.Schema()}}
 	sender := "sender TEXT"
 	if s.dialect == msglog.MySQL { // Its text columns take jose and José for the same user.
 		sender = "sender VARBINARY(255)"
 	}
 	for _, column := range []string{sender, "kind VARCHAR(16)", "target BIGINT", "version BIGINT"} {
-		statements = append(statements, "ALTER TABLE $T ADD "+column)
+		steps = append(steps, step{"ALTER TABLE $T ADD " + column, "SELECT $T." + strings.Fields(column)[0] + " FROM $T WHERE FALSE"})
 	}
-	statements = append(statements, "CREATE INDEX "+prefix+"by_target ON $T (conversation, target, seq)")
-	if s.dialect != msglog.MySQL {
-		statements = append(statements, "CREATE INDEX "+prefix+"shown ON $T (conversation, seq) WHERE target IS NULL")
+	prefix := strings.ReplaceAll(s.table, ".", "_") + "_"
+	byTarget := prefix + "by_target ON $T (conversation, target, seq)"
+	if s.dialect == msglog.MySQL {
+		steps = append(steps, step{"CREATE INDEX " + byTarget, "SELECT 1 FROM $T USE INDEX (" + prefix + "by_target) WHERE FALSE"})
+	} else {
+		steps = append(steps, step{statement: "CREATE INDEX IF NOT EXISTS " + byTarget},
+			step{statement: "CREATE INDEX IF NOT EXISTS " + prefix + "shown ON $T (conversation, seq) WHERE target IS NULL"})
 	}
-	for _, statement := range statements {
-		if _, err := s.db.ExecContext(ctx, s.sql(statement)); err != nil {
-			return err
+	exec := func(statement string) error {
+		_, err := s.db.ExecContext(ctx, s.sql(statement))
+		return err
+	}
+	for _, step := range steps {
+		// A statement also fails if another server runs it at the same moment. The step is then done.
+		done := step.probe != "" && exec(step.probe) == nil
+		if !done {
+			if err := exec(step.statement); err != nil && exec(cmp.Or(step.probe, step.statement)) != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -73,24 +92,24 @@ func (s *Server) Migrate(ctx context.Context) error {
 
 // Send stores a message, and returns its number. IDs outlast an erasure, so they must not contain personal data.
 func (s *Server) Send(ctx context.Context, room, id, sender, text string) (int64, error) {
-	return s.store(ctx, msglog.Entry{Conversation: room, ID: id, Body: []byte(text), Columns: map[string]string{"sender": sender}})
+	return s.store(ctx, msglog.Entry{Conversation: room, ID: id, Body: []byte(text), Columns: map[string]string{"sender": sender}}, nil)
 }
 
 // React stores a reaction to a message, and returns its number. Delete takes it back.
 func (s *Server) React(ctx context.Context, room, id, sender string, target int64, emoji string) (int64, error) {
-	return s.store(ctx, msglog.Entry{Conversation: room, ID: id, Body: []byte(emoji), Columns: changeColumns(sender, reaction, target)})
+	return s.store(ctx, msglog.Entry{Conversation: room, ID: id, Body: []byte(emoji), Columns: changeColumns(sender, reaction, target)}, nil)
 }
 
 func changeColumns(sender, kind string, target int64) map[string]string {
 	return map[string]string{"sender": sender, "kind": kind, "target": strconv.FormatInt(target, 10)}
 }
 
-func (s *Server) store(ctx context.Context, e msglog.Entry) (int64, error) {
-	receipts, err := s.AppendBatch(ctx, []msglog.Entry{e})
-	if receipts[0].Duplicate {
-		err = s.checkRetry(ctx, e.Conversation, receipts[0], e.Columns)
+func (s *Server) store(ctx context.Context, e msglog.Entry, with func(*sql.Tx, int64) error) (int64, error) {
+	receipt, err := s.AppendEntry(ctx, e, with)
+	if receipt.Duplicate {
+		err = s.checkRetry(ctx, e.Conversation, receipt, e.Columns)
 	}
-	return receipts[0].Seq, err
+	return receipt.Seq, err
 }
 
 // checkRetry returns ErrConflict unless a duplicate repeats the stored row. The log cannot tell, because it compares only
@@ -98,7 +117,7 @@ func (s *Server) store(ctx context.Context, e msglog.Entry) (int64, error) {
 func (s *Server) checkRetry(ctx context.Context, room string, r msglog.Receipt, columns map[string]string) error {
 	query := "SELECT 1 FROM $T WHERE conversation = ? AND seq = ? AND (sender = ? OR sender IS NULL) AND COALESCE(kind, '') = ? AND COALESCE(target, 0) = ?"
 	if errors.Is(r.Err, msglog.ErrConflict) {
-		query += " AND (body IS NULL OR version IS NOT NULL)"
+		query += " AND (body IS NULL OR kind IS NULL AND version IS NOT NULL)"
 	}
 	target := number(msglog.Message{Columns: columns}, "target")
 	err := s.db.QueryRowContext(ctx, s.sql(query), room, r.Seq, columns["sender"], columns["kind"], target).Scan(new(int))
@@ -110,47 +129,49 @@ func (s *Server) checkRetry(ctx context.Context, room string, r msglog.Receipt, 
 
 // Edit replaces the text of a message, and keeps no earlier text. Of concurrent edits, the one with the highest number wins.
 func (s *Server) Edit(ctx context.Context, room, id, sender string, target int64, text string) error {
-	return s.change(ctx, room, id, edit, sender, target, []byte(text), func(tx *sql.Tx, seq int64) error {
+	return s.change(ctx, room, id, edit, sender, target, []byte(text), func(tx *sql.Tx, seq, version int64) error {
 		const replace = "UPDATE $T SET body = ?, version = ? WHERE conversation = ? AND seq = ? AND COALESCE(version, 0) < ?"
 		if _, err := tx.ExecContext(ctx, s.sql(replace), []byte(text), seq, room, target, seq); err != nil {
 			return err
 		}
-		var version int64
-		if err := tx.QueryRowContext(ctx, s.sql("SELECT version FROM $T WHERE conversation = ? AND seq = ?"), room, target).Scan(&version); err != nil {
-			return err
-		}
-		const forget = "UPDATE $T SET body = NULL WHERE conversation = ? AND target = ? AND kind = '" + edit + "' AND seq < ? AND body IS NOT NULL"
-		_, err := tx.ExecContext(ctx, s.sql(forget), room, target, version)
-		return err
+		return s.forget(ctx, tx, room, min(seq, version))
 	})
 }
 
 // Delete clears the text of a message and of its edits, or of a reaction.
 func (s *Server) Delete(ctx context.Context, room, id, sender string, target int64) error {
-	return s.change(ctx, room, id, deletion, sender, target, nil, func(tx *sql.Tx, _ int64) error {
-		const update = "UPDATE $T SET body = NULL WHERE conversation = ? AND (seq = ? OR target = ? AND kind = '" + edit + "')"
-		_, err := tx.ExecContext(ctx, s.sql(update), room, target, target)
-		return err
+	return s.change(ctx, room, id, deletion, sender, target, nil, func(tx *sql.Tx, _, version int64) error {
+		if err := s.forget(ctx, tx, room, target); err != nil {
+			return err
+		}
+		return s.forget(ctx, tx, room, version)
 	})
 }
 
-// change appends an edit or a deletion, and applies it in the same transaction.
-func (s *Server) change(ctx context.Context, room, id, kind, sender string, target int64, body []byte, apply func(*sql.Tx, int64) error) error {
-	receipt, err := s.AppendWith(ctx, room, id, body, func(tx *sql.Tx, seq int64) error {
-		if err := s.beginChange(ctx, tx, room, seq, kind, sender, target); err != nil {
-			return err
-		}
-		return apply(tx, seq)
-	})
-	if receipt.Duplicate {
-		return s.checkRetry(ctx, room, receipt, changeColumns(sender, kind, target))
-	}
+// forget clears the text of one row, unless its number is 0. Of a message's edits, only that of its version has a text.
+// On MySQL, a search for the edits would wait for those that are not committed, which wait for the target in turn.
+func (s *Server) forget(ctx context.Context, tx *sql.Tx, room string, seq int64) error {
+	_, err := tx.ExecContext(ctx, s.sql("UPDATE $T SET body = NULL WHERE conversation = ? AND seq = ? AND seq > 0"), room, seq)
 	return err
 }
 
-// beginChange locks the target, so that its changes take turns, and fills in the change's own row.
-func (s *Server) beginChange(ctx context.Context, tx *sql.Tx, room string, seq int64, kind, sender string, target int64) error {
-	query := "SELECT 1 FROM $T WHERE conversation = ? AND seq = ? AND sender = ? AND body IS NOT NULL"
+// change appends an edit or a deletion, and applies it in the same transaction. apply gets the change's number, and the
+// target's version before the change.
+func (s *Server) change(ctx context.Context, room, id, kind, sender string, target int64, body []byte, apply func(tx *sql.Tx, seq, version int64) error) error {
+	entry := msglog.Entry{Conversation: room, ID: id, Body: body, Columns: changeColumns(sender, kind, target)}
+	_, err := s.store(ctx, entry, func(tx *sql.Tx, seq int64) error {
+		version, err := s.lockTarget(ctx, tx, room, kind, sender, target)
+		if err != nil {
+			return err
+		}
+		return apply(tx, seq, version)
+	})
+	return err
+}
+
+// lockTarget makes the changes of a message take turns.
+func (s *Server) lockTarget(ctx context.Context, tx *sql.Tx, room, kind, sender string, target int64) (version int64, err error) {
+	query := "SELECT COALESCE(version, 0) FROM $T WHERE conversation = ? AND seq = ? AND sender = ? AND body IS NOT NULL"
 	// A device that loads history would miss an edit of a reaction, and any change of an edit.
 	if kind == edit {
 		query += " AND kind IS NULL"
@@ -160,14 +181,11 @@ func (s *Server) beginChange(ctx context.Context, tx *sql.Tx, room string, seq i
 	if s.dialect != msglog.SQLite { // There, the transaction has the only write lock already.
 		query += " FOR UPDATE"
 	}
-	err := tx.QueryRowContext(ctx, s.sql(query), room, target, sender).Scan(new(int))
+	err = tx.QueryRowContext(ctx, s.sql(query), room, target, sender).Scan(&version)
 	if errors.Is(err, sql.ErrNoRows) {
-		return ErrGone
-	} else if err != nil {
-		return err
+		return 0, ErrGone
 	}
-	_, err = tx.ExecContext(ctx, s.sql("UPDATE $T SET sender = ?, kind = ?, target = ? WHERE conversation = ? AND seq = ?"), sender, kind, target, room, seq)
-	return err
+	return version, err
 }
 
 // Reactions returns the reactions to the messages of a page of history, with one query.
@@ -196,6 +214,7 @@ func (s *Server) Reactions(ctx context.Context, room string, page msglog.Page) (
 
 // Erase removes what a user has written in a room, and then the user's name. Each removal is a deletion, so that
 // devices remove their copies too. Stop the user's writes first. After an error, call it again.
+// It cannot reach a device's copy of a message that was purged before, so let devices expire messages too.
 func (s *Server) Erase(ctx context.Context, room, user string) error {
 	const next = "SELECT seq FROM $T WHERE conversation = ? AND seq > ? AND sender = ? AND body IS NOT NULL AND " + deletable + " ORDER BY seq LIMIT 1"
 	for seq := int64(0); ; {
