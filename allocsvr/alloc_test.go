@@ -242,7 +242,7 @@ func TestGapIsReportedOnceWithFirstNumberAfterIt(t *testing.T) {
 		// The first caller times out before the reservation completes.
 		ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 		defer cancel()
-		if _, err := b.Local().AllocOne(ctx, uid(1), 1, nil); err == nil {
+		if _, err := b.Local().AllocOne(ctx, uid(1), 150, nil); err == nil {
 			t.Fatal("served cold within a millisecond")
 		}
 		settle()

@@ -110,14 +110,6 @@ func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 				l.allocFromAny(uid(1), b)
 			}
 		}},
-		{"issue nothing from the list of keys", Bugs{WarmWithoutReserving: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
-			l.allocFromAny(uid(1), a)
-			r.store.Expire("a1")
-			r.store.Assign("b1")
-			r.store.Held("b1", uid(1))
-			settle()
-			l.allocFromAny(uid(1), b)
-		}},
 	}
 	for _, sc := range scenarios {
 		for _, broken := range []bool{false, true} {

@@ -177,7 +177,7 @@ func TestSkippedNumbersAreStillReportedAfterCanceledMigration(t *testing.T) {
 		b.net.SetDelay(20 * time.Millisecond)
 		gone, cancel := context.WithTimeout(context.Background(), 10*time.Millisecond)
 		defer cancel()
-		if _, err := b.Local().AllocOne(gone, uid(1), 1, nil); err == nil {
+		if _, err := b.Local().AllocOne(gone, uid(1), 150, nil); err == nil {
 			t.Fatal("answered too soon for this test")
 		}
 		settle()

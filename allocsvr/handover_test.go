@@ -309,7 +309,7 @@ func TestUnreportedGapIsReportedByNewOwnerAfterHandover(t *testing.T) {
 		settle()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 		defer cancel()
-		_, _ = b.Local().AllocOne(ctx, uid(1), 1, nil)
+		_, _ = b.Local().AllocOne(ctx, uid(1), 150, nil)
 		settle()
 		if got := r.store.Record(uid(1)); got.Floor != 100 {
 			t.Fatalf("not acquired: %+v", got)

@@ -43,8 +43,8 @@ func TestTakeoverCostsOneOperationPerSectionAndServesFromMemory(t *testing.T) {
 			b.wantAfterGap(t, uid(u), 1, 100)
 			b.wantNext(t, uid(u), 102)
 		}
-		if got := r.operations() - before; got != len(allSections) {
-			t.Errorf("%d operations, want %d", got, len(allSections))
+		if got := r.operations() - before; got != 2*len(allSections) {
+			t.Errorf("%d operations, want one for each section of two spaces", got)
 		}
 	})
 }
@@ -121,7 +121,7 @@ type interceptedConn struct {
 
 func (c interceptedConn) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
 	rep, err := c.StoreConn.Read(ctx, q)
-	if err == nil && q.Granted != nil {
+	if err == nil && q.Granted != nil && c.page != nil {
 		err = c.page()
 	}
 	return rep, err

@@ -76,7 +76,7 @@ type alloc struct {
 	routes         *seqpb.RouteTable
 	refusal        *seqpb.Refusal
 	goodbye        bool
-	lostKeys       []*seqpb.KeyRef
+	heldKeys       []*seqpb.KeyRef
 	acked          uint64
 	sent           uint64
 	holds          map[terms.Key]terms.Seq
@@ -159,7 +159,7 @@ func (a *alloc) take(m *seqpb.SessionDown) {
 	if m.Ack != nil {
 		a.acked = m.Ack.Number
 	}
-	a.lostKeys = append(a.lostKeys, m.Held...)
+	a.heldKeys = append(a.heldKeys, m.Held...)
 	a.goodbye = a.goodbye || m.Goodbye != nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
 )
 
 func TestLeaderRecordsGapsAfterOwnerCrash(t *testing.T) {
@@ -45,7 +46,32 @@ func TestLeaderRecordsGapsAfterOwnerCrash(t *testing.T) {
 	})
 }
 
-func TestNewOwnerIsToldWhichKeysCrashedOwnerHeld(t *testing.T) {
+// takeOver does what the next owner of 16 lost sections does, and returns the number of counters that it may load.
+func (g *group) takeOver(a *alloc) (keys int) {
+	testenv.Eventually(g.t, 3*testTTL, "all sections at the next owner", func() bool { return a.owned() == 16 })
+	scan := &seqpb.GrantedScan{Session: a.welcome.Session, Space: 1}
+	var ops []state.Op
+	for sec := range terms.Section(16) {
+		ops = append(ops, state.Op{Kind: state.OpTakeOver, Section: sec, Epoch: a.epoch(sec), Key: uid(0), Step: 100})
+		scan.Sections = append(scan.Sections, uint32(sec))
+	}
+	time.Sleep(time.Second) // The leader must wait for a slow owner.
+	_, err := a.execute(ops...)
+	testenv.Must(g.t, err)
+	for more := true; more; more = scan.After != nil {
+		rep, err := g.leader().leader.Read(g.t.Context(), &seqpb.ReadRequest{ClusterId: a.welcome.ClusterId, Granted: scan})
+		testenv.Must(g.t, err)
+		for _, part := range rep.GetGranted().GetParts() {
+			counters, err := parcel.Decode(nil, string(part))
+			testenv.Must(g.t, err)
+			keys += len(counters)
+		}
+		scan.After = rep.GetGranted().GetNext()
+	}
+	return keys
+}
+
+func TestNextOwnerTakesOverAllKeysBeforeTheyAreSettled(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		const keys = 10_000
@@ -55,26 +81,28 @@ func TestNewOwnerIsToldWhichKeysCrashedOwnerHeld(t *testing.T) {
 				k := uid(u + i)
 				ops = append(ops, state.Op{Kind: state.OpReserve, Key: k, Epoch: a.epoch(k.Section(16)), Step: 100})
 			}
-			if _, err := a.execute(ops...); err != nil {
-				t.Fatal(err)
-			}
+			_, err := a.execute(ops...)
+			testenv.Must(t, err)
 		}
 		a.crash()
-		b := g.attach(hello("b1"))
-		testenv.Eventually(t, 2*testTTL, "all sections at the next owner", func() bool { return b.owned() == 16 })
-		testenv.Eventually(t, 100*time.Millisecond, "all keys told", func() bool {
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			return len(b.lostKeys) == keys
-		})
-		testenv.Eventually(t, 10*time.Second, "no unclean epoch", func() bool {
-			for _, s := range metaOf(t, g.leader()).Sections {
-				if len(s.Unclean) > 0 {
-					return false
-				}
-			}
-			return true
-		})
+		if got := g.takeOver(g.attach(hello("b1"))); got != keys {
+			t.Errorf("%d of %d keys were granted", got, keys)
+		}
+		testenv.Eventually(t, 10*time.Second, "no unclean epoch", func() bool { return g.setStatus().UnsettledEpochs == 0 })
+	})
+}
+
+func TestSettlementPausesUntilTheKeysOfALaterLossAreTakenOver(t *testing.T) {
+	short := func(c *Config) { c.LeaseTTL, c.RaftTimeout = time.Second, 200*time.Millisecond }
+	simulate(t, 1, short, func(t *testing.T, g *group) {
+		g.loseAfterOneKeyPerSection("a1", 16)
+		second := g.attach(hello("a2"))
+		testenv.Eventually(t, 3*testTTL, "all sections at a2", func() bool { return second.owned() == 16 })
+		second.crash()
+		time.Sleep(time.Minute)
+		if got := g.takeOver(g.attach(hello("a3"))); got != 16 {
+			t.Errorf("%d of 16 keys were granted", got)
+		}
 	})
 }
 
@@ -88,7 +116,7 @@ func (g *group) loseAfterOneKeyPerSection(node string, sections int) {
 	}
 	_, err := a.execute(ops...)
 	testenv.Must(g.t, err)
-	time.Sleep(200 * time.Millisecond) // It is told the lost keys.
+	time.Sleep(200 * time.Millisecond) // The leader begins to wait for its takeover.
 	a.crash()
 }
 
@@ -145,22 +173,5 @@ func TestLossesInQuickSuccessionDoNotPileUp(t *testing.T) {
 		if most > 10*16 {
 			t.Errorf("the epochs of %d losses were unsettled at once", most/16)
 		}
-	})
-}
-
-func TestPassPausesUntilTheKeysOfALaterLossAreTold(t *testing.T) {
-	short := func(c *Config) { c.LeaseTTL, c.RaftTimeout = time.Second, 200*time.Millisecond }
-	simulate(t, 1, short, func(t *testing.T, g *group) {
-		g.loseAfterOneKeyPerSection("a1", 16)
-		second := g.attach(hello("a2"))
-		testenv.Eventually(t, 3*testTTL, "all sections at a2", func() bool { return second.owned() == 16 })
-		second.crash()
-		time.Sleep(time.Minute)
-		third := g.attach(hello("a3"))
-		testenv.Eventually(t, time.Second, "all keys told", func() bool {
-			third.mu.Lock()
-			defer third.mu.Unlock()
-			return len(third.lostKeys) == 16
-		})
 	})
 }

@@ -65,7 +65,7 @@ func TestSwitchRecallsOnePieceOfKeysAtATime(t *testing.T) {
 		time.Sleep(900 * time.Millisecond)
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		if asked := len(a.lostKeys); asked == 0 || asked > admission.PieceKeys {
+		if asked := len(a.heldKeys); asked == 0 || asked > admission.PieceKeys {
 			t.Errorf("an owner that has released nothing was asked for %d keys", asked)
 		}
 	})

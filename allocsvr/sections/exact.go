@@ -1,8 +1,6 @@
 package sections
 
 import (
-	"slices"
-
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -31,26 +29,19 @@ func (t *Table) Release(k terms.Key) (*Advance, Wait, *status.Failure) {
 	return t.advance(k, 0, false, true)
 }
 
-// releaseExact gives the stores back the reserved numbers of the listed keys that are in exact
-// spaces. It returns the other keys.
-func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
+// releaseExact gives the stores back the reserved numbers of the listed keys that are in exact spaces.
+func (t *Table) releaseExact(keys []terms.Key) {
 	var releases []*Advance
-	keys = slices.DeleteFunc(keys, func(k terms.Key) bool {
-		if !t.Spaces().Exact(k) {
-			return false
-		}
+	for _, k := range keys {
 		// Skipping a key is safe: the leader will ask for it again.
-		if t.cfg.Count.Returning.Load() >= admission.IdleKeys {
-			return true
+		if !t.Spaces().Exact(k) || t.cfg.Count.Returning.Load() >= admission.IdleKeys {
+			continue
 		}
-		release, _, _ := t.Release(k)
-		if release != nil {
+		if release, _, _ := t.Release(k); release != nil {
 			releases = append(releases, release)
 		}
-		return true
-	})
+	}
 	t.SendAdvances(releases)
-	return keys
 }
 
 // AdvanceExact returns an operation that increases the counter of a key in an exact

@@ -36,9 +36,7 @@ type Reservation struct {
 	need, asked, step, cur terms.Seq
 	at                     time.Time
 	// How many extra numbers to reserve, in case concurrent calls take some first.
-	spare terms.Seq
-	// most limits the size of a prefetch. The limit is ignored once a caller waits for the numbers.
-	most           terms.Seq
+	spare          terms.Seq
 	queued, urgent bool
 	// The queue entry that was sent to the stores, or nil if none has been sent yet.
 	carrier *ticket
@@ -81,26 +79,20 @@ func (sec *Section) prefetch(k terms.Key) {
 	switch r := sec.reservations[k]; {
 	case !sec.serving():
 	case r == nil:
-		sec.startPrefetch(k, terms.MaxSeq) // If the queue is full, a later allocation tries the prefetch again.
+		sec.startPrefetch(k) // If the queue is full, a later allocation tries the prefetch again.
 	case r.carrier == nil:
 		sec.t.cfg.Queue.Hurry()
 	}
 }
 
-// startPrefetch queues a reservation that no caller is waiting for. Its size is the key's step, up
-// to the given limit. It returns nil if no reservation can start now. The caller must hold sec.mu,
-// and the section must be serving.
-func (sec *Section) startPrefetch(k terms.Key, most terms.Seq) *Reservation {
-	if sec.reservations[k] != nil || sec.returning[k] != nil {
-		return nil
+// startPrefetch queues a reservation that no caller is waiting for. The caller must hold sec.mu, and the
+// section must be serving.
+func (sec *Section) startPrefetch(k terms.Key) {
+	e := &Reservation{sec: sec, key: k, epoch: sec.epoch, done: make(chan struct{}), queued: true}
+	if sec.returning[k] == nil && sec.t.cfg.Queue.Submit(storelink.Prefetch, &ticket{e: e}) == nil {
+		sec.reservations[k] = e
+		sec.t.cfg.Count.Prefetches.Add(1)
 	}
-	e := &Reservation{sec: sec, key: k, epoch: sec.epoch, most: most, done: make(chan struct{}), queued: true}
-	if sec.t.cfg.Queue.Submit(storelink.Prefetch, &ticket{e: e}) != nil {
-		return nil
-	}
-	sec.reservations[k] = e
-	sec.t.cfg.Count.Prefetches.Add(1)
-	return e
 }
 
 const smallMap = 8
@@ -141,9 +133,6 @@ func (t *ticket) Fill(op *state.Op) bool {
 		e.cur, _, _ = cell.Load()
 	}
 	e.step = e.sec.t.Spaces().of(e.key).next(e.key, e.cur, e.at)
-	if !e.urgent {
-		e.step = min(e.step, e.most)
-	}
 	e.asked = max(e.step, e.need)
 	*op = state.Op{Kind: state.OpReserve, Epoch: e.epoch, Key: e.key, Cur: e.cur, Step: e.asked}
 	return true
@@ -231,7 +220,7 @@ func (e *Reservation) publish(res state.OpResult) {
 		return
 	}
 	_, bound, _ := cell.Load()
-	if bound == 0 && res.GapTo != 0 && (e.urgent || !e.sec.t.cfg.Bugs.WarmWithoutGap) {
+	if bound == 0 && res.GapTo != 0 {
 		// The next response must report a gap, which the lock-free allocation path cannot do.
 		// Withhold the new range from that path until TakeFirst has reported the gap.
 		e.sec.gaps[e.key] = Gap{floor: res.Floor, bound: res.Bound, From: res.GapFrom, To: res.GapTo}

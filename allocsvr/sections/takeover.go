@@ -19,7 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/parcel"
 )
 
-// The resident keys of a lost owner (storesvr/state/grants.go) are taken over in these steps, while
+// The keys of a lost owner (storesvr/state/grants.go) are taken over in these steps, while
 // their sections already serve:
 //
 //	grant  send one OpTakeOver for each section and space
@@ -31,7 +31,9 @@ import (
 // an OpReserve. If the process dies or the section moves, the next owner starts over.
 
 const (
-	takeoverRetry = 50 * time.Millisecond
+	// grantStep is small because a key may no longer be in use, and another loss would skip its numbers.
+	grantStep     terms.Seq = 100
+	takeoverRetry           = 50 * time.Millisecond
 	// A section that arrives with its parcel has usually been taken over already. It waits until none has
 	// arrived for handoversQuiet, so that all share one scan.
 	handoversQuiet = time.Second
@@ -116,7 +118,7 @@ func (o *takeovers) run(ctx context.Context) {
 }
 
 func (o *takeovers) takeOver(ctx context.Context, secs epochs) {
-	spaces := slices.DeleteFunc(slices.Clone(o.t.Spaces().All()), func(sp terms.Space) bool { return sp.Exact || !o.t.Spaces().Resident(sp.ID) })
+	spaces := slices.DeleteFunc(slices.Clone(o.t.Spaces().All()), func(sp terms.Space) bool { return sp.Exact })
 	began := time.Now()
 	for _, sp := range spaces {
 		if o.grant(ctx, secs, sp.ID) != nil {
@@ -139,7 +141,7 @@ func (o *takeovers) takeOver(ctx context.Context, secs epochs) {
 // grant commits the takeover of one space. After a refusal, the scan simply finds no counters.
 func (o *takeovers) grant(ctx context.Context, secs epochs, space terms.SpaceID) error {
 	key := terms.Key{Space: space}
-	step := min(warmStep, o.t.Spaces().of(key).Least())
+	step := min(grantStep, o.t.Spaces().of(key).Least())
 	answers := make(chan error, len(secs))
 	var items []storelink.Item
 	for _, no := range slices.Sorted(maps.Keys(secs)) {
@@ -240,6 +242,10 @@ func (sec *Section) loadGranted(e terms.Epoch, c parcel.Counter) (loaded bool, e
 	cell, err := t.cfg.Arena.Ensure(c.Key)
 	if err != nil {
 		return false, err
+	}
+	if t.cfg.Bugs.TakeOverWithoutGap {
+		cell.Reserve(c.Cur, c.Bound)
+		return true, nil
 	}
 	return cell.SetGap(c.GapFrom, c.Cur, c.Bound), nil
 }

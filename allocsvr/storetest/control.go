@@ -1,7 +1,6 @@
 package storetest
 
 import (
-	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -121,17 +120,6 @@ func (s *Store) Expire(node string) {
 	if st != nil {
 		st.push(&seqpb.SessionDown{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, Message: "lease ran out"}})
 	}
-}
-
-// Held sends a node the list of keys that the previous owner of its sections had in memory.
-func (s *Store) Held(node string, keys ...terms.Key) {
-	var refs []*seqpb.KeyRef
-	for _, k := range keys {
-		refs = append(refs, status.KeyRef(k))
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.streams[s.sessionOf(node)].push(&seqpb.SessionDown{Held: refs})
 }
 
 // Refuse makes the store reject every handshake as coming from the wrong cluster, with the given

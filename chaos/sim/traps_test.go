@@ -71,7 +71,7 @@ func noAllocs(o *Options)    { o.Sections, o.Allocs, o.Spares = 1, -1, 1 }
 func threeAllocs(o *Options) { o.Sections, o.Allocs = 1, 3 }
 
 // loseWarmOwner simulates the loss of the machine that owns a key, and allocates from the key after
-// the next owner has had time to prefetch it.
+// the next owner has had time to take it over.
 func loseWarmOwner(p *play) {
 	node, _ := p.mustAlloc(one, 5, 5*time.Second)
 	p.expectLoss(node)
@@ -356,20 +356,11 @@ var traps = []trap{
 		},
 	},
 	{
-		// After a machine loss, the new owner preloads the lost owner's keys. The injected bug
-		// makes it issue their numbers without reserving a range in the stores.
-		name: "issue numbers of a key that a lost owner had",
-		want: "duplicate",
-		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutReserving: true}},
-		tune: oneSection,
-		play: loseWarmOwner,
-	},
-	{
 		// A machine is lost, and the next owner of its key loads the key before any call arrives.
 		// With the safeguard disabled, the first reply does not report the resulting gap.
 		name: "leave out the gap of a key that is reserved ahead",
 		want: "undeclared gap",
-		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutGap: true}},
+		bugs: Bugs{Alloc: allocsvr.Bugs{TakeOverWithoutGap: true}},
 		tune: oneSection,
 		play: loseWarmOwner,
 	},

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// This file paces the work at the stores that no caller is waiting for: prefetches, gap recording,
+// This file paces the work at the stores that no caller is waiting for: gap recording,
 // quiet keys, evictions, switches, imports and migrations.
 //
 // All of it follows one rule. A job takes its keys through a Throttle in pieces, and the Throttle bounds the

@@ -13,7 +13,7 @@ import (
 
 // sendLoop sends pending updates to the AllocSvr in order of priority: heartbeat acknowledgments,
 // the cluster version, section assignments, the user list, routes, and finally lists of keys to
-// prefetch.
+// release.
 func (st *stream) sendLoop(ctx context.Context, s seqpb.Store_SessionServer) error {
 	t := st.term
 	var sent *seqpb.Directive

@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
@@ -93,4 +94,34 @@ func (t settler) recallPiece(m *state.Meta, piece []disk.KeyRecord) error {
 		}
 	}
 	return t.ctx.Err()
+}
+
+// streamWait is how long the leader waits to send an owner a list of keys.
+const streamWait = time.Second
+
+func keysByOwner(m *state.Meta, records []disk.KeyRecord) map[terms.SessionID][]terms.Key {
+	keys := map[terms.SessionID][]terms.Key{}
+	for _, kr := range records {
+		owner := m.Sections[kr.Key.Section(m.Genesis.Sections)].Owner
+		keys[owner] = append(keys[owner], kr.Key)
+	}
+	return keys
+}
+
+// tellOwner passes keys to a session's stream. It returns false if the session has no stream or the
+// stream does not accept them in time.
+func (t settler) tellOwner(id terms.SessionID, keys []terms.Key) bool {
+	t.mu.Lock()
+	st := t.streams[id]
+	t.mu.Unlock()
+	if st == nil {
+		return false
+	}
+	select {
+	case st.held <- status.KeyRefs(keys):
+		return true
+	case <-time.After(streamWait):
+	case <-t.ctx.Done():
+	}
+	return false
 }

@@ -20,6 +20,8 @@ import (
 const (
 	settlePage  = 4096
 	settleRetry = time.Second
+	// loadWait gives new owners time to take over a lost owner's keys before the leader scans them.
+	loadWait = 2 * time.Second
 	// settleHeldMax limits the keys that a scan collects before it records their gaps. Before
 	// SettleMany, a command covers one section, and the keys of a page may lie in hundreds.
 	settleHeldMax = 256 << 10
@@ -59,7 +61,31 @@ func (t settler) loadLostKeys() (todo map[uncleanEpoch]bool, err error) {
 	}) {
 		return nil, t.ctx.Err()
 	}
-	return todo, t.sendHeldKeys(todo)
+	t.awaitLoads(len(todo))
+	return todo, t.ctx.Err()
+}
+
+// haveOwners reports whether the lost sections have been reassigned. Until then their records stay as
+// they are, because only those tell the next owners which keys to load.
+func (t settler) haveOwners(todo map[uncleanEpoch]bool) bool {
+	all := true
+	_ = t.l.group.Read(func(st *state.State) {
+		for u := range todo {
+			all = all && st.Meta.Sections[u.section].Owner != 0
+		}
+	})
+	return all
+}
+
+// awaitLoads waits until no page of a takeover has been read for loadWait. It also returns once
+// there are more unclean epochs than known, or losses in quick succession could keep it waiting for ever.
+func (t settler) awaitLoads(known int) {
+	reads, quietSince := t.l.grantedReads.Load(), time.Now()
+	for time.Since(quietSince) < loadWait && t.countUnclean() <= known && notify.Pause(t.ctx, loadWait/20) {
+		if now := t.l.grantedReads.Load(); now != reads {
+			reads, quietSince = now, time.Now()
+		}
+	}
 }
 
 // unclean returns the unclean epochs, and notes when this leader first saw each.

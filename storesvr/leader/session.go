@@ -49,7 +49,7 @@ type stream struct {
 	// without a message.
 	last  *seqpb.SessionDown
 	poked chan struct{}
-	// held delivers lists of keys that a crashed AllocSvr was using, for this AllocSvr to prefetch.
+	// held delivers lists of keys whose space has become exact, for this AllocSvr to release.
 	held chan []*seqpb.KeyRef
 }
 

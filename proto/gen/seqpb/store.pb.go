@@ -817,8 +817,8 @@ type SessionDown struct {
 	// The user list, in the encoding of internal/access: after the Welcome, when it has changed.
 	Users []byte `protobuf:"bytes,7,opt,name=users,proto3" json:"users,omitempty"`
 
-	// Keys in the session's sections that were active when the previous owner's lease
-	// expired. The new owner may prefetch them.
+	// Keys in the session's sections that still have reserved numbers, although their
+	// space has become exact. The owner releases them, and ignores any other key.
 	Held []*KeyRef `protobuf:"bytes,8,rep,name=held,proto3" json:"held,omitempty"`
 
 	// The Set's cluster version, with the Welcome and when it changes.
