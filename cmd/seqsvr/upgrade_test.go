@@ -198,10 +198,14 @@ func TestExemptSpacesStayWithoutMarginAfterUpgrade(t *testing.T) {
 		c, err := client.Dial(ctx, cl.Addrs())
 		noError(t, err)
 		defer c.Close()
+		rooms := map[string]int64{"active": 11, "idle": 11, "younger": 3, "new": 1} // A key skips the range that it had reserved.
+		if name == "format5-version10-exempt" {                                     // That release continued right after the file.
+			rooms["active"], rooms["idle"] = 6, 4
+		}
 		for space, next := range map[string]map[string]int64{
 			// The two numbers that chat issued after the restore are only in raft.wal.
 			"chat":  {"active": 8, "idle": 4, "younger": 3, "new": 1},
-			"rooms": {"active": 6, "idle": 4, "younger": 3, "new": 1},
+			"rooms": rooms,
 			// The backup has the end of the key's first reserved range, which is 10.
 			"conv": {"idle": margin + 11, "new": margin + 1},
 		} {
