@@ -29,6 +29,16 @@ type Heading struct {
 	// Applied is a lower bound on the Raft index of the backed-up state. It is zero if Covers is
 	// zero.
 	Applied uint64 `json:"applied,omitzero"`
+	// Recovered is zero unless a recovery has written the backup, of its result.
+	Recovered Recovered `json:"recovered,omitzero"`
+}
+
+// Recovered describes a recovery.
+type Recovered struct {
+	// Margin is what it has added to the counters, without the margins of earlier ones.
+	Margin terms.Seq `json:"margin"`
+	// Exports has the modification times of its files of counters, in Unix nanoseconds.
+	Exports []int64 `json:"exports,omitempty"`
 }
 
 const (
@@ -49,7 +59,8 @@ type storedHeading struct {
 	Newer *newerFields `json:"newer,omitempty"`
 }
 
-func (h Heading) line() []byte {
+// Line returns the heading as it is stored. A snapshot without request IDs, parcels and grants completes the backup.
+func (h Heading) Line() []byte {
 	text, _ := json.Marshal(h) // marshaling plain data cannot fail
 	return fmt.Appendf(nil, "%s%08x %s\n", headingMagic, crc32.Checksum(text, castagnoli), text)
 }

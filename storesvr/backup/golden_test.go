@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -34,10 +35,10 @@ func TestBackupAndSnapshotFormatsMatchGoldenFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	heading := Heading{Made: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Set: "s1"}
-	file := slices.Concat(g.Check("heading", heading.line()), g.Check("snapshot", snapshot.Bytes()))
+	file := slices.Concat(g.Check("heading", heading.Line()), g.Check("snapshot", snapshot.Bytes()))
 	var most []terms.Seq
 	sum, err := Read(bytes.NewReader(file), func(c Counter) error { most = append(most, c.Most); return nil })
-	if err != nil || sum.Heading != heading || !slices.Equal(most, []terms.Seq{10057, 70}) {
+	if err != nil || !reflect.DeepEqual(sum.Heading, heading) || !slices.Equal(most, []terms.Seq{10057, 70}) {
 		t.Errorf("read %+v with counters %v, %v", sum, most, err)
 	}
 }

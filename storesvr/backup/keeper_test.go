@@ -100,7 +100,7 @@ func TestBackupSchedulerReplacesFilesDatedInTheFuture(t *testing.T) {
 }
 
 func TestReadRejectsDamagedHeader(t *testing.T) {
-	line := Heading{Made: time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC), Set: "s1"}.line()
+	line := Heading{Made: time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC), Set: "s1"}.Line()
 	for i := range line {
 		bad := bytes.Clone(line)
 		bad[i] ^= 1

@@ -40,7 +40,7 @@ func Write(ctx context.Context, w io.Writer, set string, from Source) (Heading, 
 		return h, err
 	}
 	defer r.Close()
-	if _, err := w.Write(h.line()); err != nil {
+	if _, err := w.Write(h.Line()); err != nil {
 		return h, err
 	}
 	return h, copyState(w, r)
@@ -75,7 +75,7 @@ func WriteFromDir(w io.Writer, dir, scratch string) (err error) {
 	if _, err := body.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	if _, err := w.Write(Heading{Made: made.UTC(), Set: id.Set}.line()); err != nil {
+	if _, err := w.Write(Heading{Made: made.UTC(), Set: id.Set}.Line()); err != nil {
 		return err
 	}
 	return copyState(w, body)

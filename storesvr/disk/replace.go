@@ -51,11 +51,11 @@ func Replace(dir string, build func(empty string) error) (aside string, err erro
 	return finishReplace(dir)
 }
 
-// ReplaceIsUnfinished reports whether a Replace was interrupted, and no store has opened the directory since.
-func ReplaceIsUnfinished(dir string) bool {
-	staged, _ := exists(filepath.Join(dir, stagingDir))
-	committed, _ := exists(filepath.Join(dir, committedDir))
-	return staged || committed
+// Uncommitted returns the bootstrap ID of the files that an interrupted Replace has built but not committed, or "".
+// No store has ever run on those.
+func Uncommitted(dir string) (bootstrapID string) {
+	id, _, _ := LoadIdentity(filepath.Join(dir, stagingDir, newFilesDir))
+	return id.BootstrapID
 }
 
 // FinishReplace completes or discards an interrupted Replace. It fails if the store is running.

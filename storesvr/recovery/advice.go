@@ -16,12 +16,12 @@ const (
 
 // adviseMargin words the least --margin that a refusal may ask for. The flag replaces the default margin of
 // every key, so one that suits only the keys in question could repeat the numbers of the others.
-func (q *Request) adviseMargin(loaded []*Copy) string {
-	peak, age := q.PeakRate, time.Duration(0)
+func adviseMargin(loaded []*Copy) string {
+	peak, age := uint64(0), time.Duration(0)
 	for _, c := range loaded {
 		peak = max(peak, c.PeakRate())
 		if !c.Made.IsZero() {
-			age = max(age, time.Since(c.Made), q.Clock.Sub(c.Made))
+			age = max(age, time.Since(c.Made))
 		}
 	}
 	units := growth.Margin(peak, age+adviceLifetime)/adviceUnit + 1

@@ -3,6 +3,8 @@ package recovery
 import (
 	"context"
 	"io"
+	"io/fs"
+	"slices"
 	"strings"
 
 	"github.com/seqsvr/seqsvr/storesvr/backup/bucket"
@@ -29,9 +31,25 @@ func (b bucketPlace) List(ctx context.Context) (urls []string, err error) {
 }
 
 func (b bucketPlace) Open(ctx context.Context, url string) (io.ReadCloser, error) {
-	return b.folder.Get(ctx, baseName(url))
+	r, err := b.folder.Get(ctx, baseName(url))
+	if bucket.IsDenied(err) { // Under a policy for one folder, some servers answer so for an absent object.
+		if names, listErr := b.folder.List(ctx); listErr == nil && !slices.Contains(names, baseName(url)) {
+			return nil, fs.ErrNotExist
+		}
+	}
+	return r, err
 }
 
 func (b bucketPlace) Peek(ctx context.Context, url string) (io.ReadCloser, error) {
 	return b.folder.Peek(ctx, baseName(url))
+}
+
+func (b bucketPlace) Join(file string) string { return b.folder.URL.Join(file).String() }
+
+func (b bucketPlace) Put(ctx context.Context, file string, content io.Reader, size int64) error {
+	return b.folder.Put(ctx, file, content, size)
+}
+
+func (b bucketPlace) Remove(ctx context.Context, file string) error {
+	return b.folder.Remove(ctx, file)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/backup/bucket"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // Origin says how a command came to see a copy.
@@ -41,7 +42,7 @@ type Copy struct {
 	// Applied is the Raft index of its data.
 	Applied uint64
 	Bytes   int64
-	// Missed is the sum of the margins of the restores that the copy does not include. The caller
+	// Missed is the sum of the margins of the restores that the copy does not include. Prepare
 	// sets it, and Merge adds it to the copy's counters.
 	Missed terms.Seq
 
@@ -88,10 +89,34 @@ func first[T any](all []*T, wanted func(*T) bool) *T {
 // AsOf returns the time up to which the copy covers all issued numbers. A recovery advances all
 // counters, so that is the time of the last recovery if it is later than the data.
 func (c *Copy) AsOf() time.Time {
-	if times := c.Meta.Recovery.Restores; len(times) > 0 && time.UnixMilli(slices.Max(times)).After(c.Made) {
-		return time.UnixMilli(slices.Max(times)).UTC()
+	if last := c.lastRestore(); last.After(c.Made) {
+		return last
 	}
 	return c.Made
+}
+
+// lastRestore returns the time of the latest recovery or reopening that the copy includes, or the zero time.
+func (c *Copy) lastRestore() time.Time {
+	if times := c.Meta.Recovery.Restores; len(times) > 0 {
+		return time.UnixMilli(slices.Max(times)).UTC()
+	}
+	return time.Time{}
+}
+
+// restoresAreIn reports whether other data includes the copy's recoveries and reopenings.
+func (c *Copy) restoresAreIn(other *state.Meta) bool {
+	last := c.lastRestore()
+	return last.IsZero() || slices.Contains(other.Recovery.Restores, last.UnixMilli())
+}
+
+// CheckWasOpen rejects a backup of a closed Set, whose counters may be older than its date suggests.
+func (c *Copy) CheckWasOpen() error {
+	if c.wasOpen() {
+		return nil
+	}
+	return fmt.Errorf("%s was taken while set %s was closed, so its counters may be missing or stale: "+
+		"use an earlier backup, or restore it with %s that is above every number that a key may have reached",
+		c.Name, c.Set, adviseMargin([]*Copy{c}))
 }
 
 // Dated reports whether AsOf can be trusted. The counters of a closed Set may be older than its data.

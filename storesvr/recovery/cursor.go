@@ -44,7 +44,7 @@ type cursor struct {
 var errStopped = errors.New("the cursor was stopped")
 
 // newCursor returns a cursor before the first counter. Its keys are those of a cluster with the given
-// spaces. It skips the counters that have no place there, and records that in share.
+// spaces. It skips the counters that have no place there.
 func newCursor(ctx context.Context, c *Copy, share *Share, into []terms.Space) *cursor {
 	cur := &cursor{Copy: c, Share: share, ownID: map[terms.SpaceID]terms.SpaceID{}}
 	// A file has its spaces in the order of its own IDs. Where the other cluster's order differs, the
@@ -65,9 +65,8 @@ func newCursor(ctx context.Context, c *Copy, share *Share, into []terms.Space) *
 				if scanOf[n.Space.ID] != i {
 					return nil
 				}
-				if key, err := Locate(into, n); err != nil || key.Position() != n.Key.Position() {
-					share.Skipped = true
-				} else if !yield(counter{key: key, issued: n.Issued, most: n.Most, bound: n.Bound, gaps: n.Gaps, open: n.Most > n.Issued, reserved: n.Reserved}) {
+				if key, err := Locate(into, n); err == nil && key.Position() == n.Key.Position() &&
+					!yield(counter{key: key, issued: n.Issued, most: n.Most, bound: n.Bound, gaps: n.Gaps, open: n.Most > n.Issued, reserved: n.Reserved}) {
 					return errStopped
 				}
 				return nil

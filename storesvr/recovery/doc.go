@@ -1,5 +1,5 @@
-// Package recovery decides what seqctl verify, seqctl restore and recover load. It also has
-// their restore margin and their journal of earlier restores, and it rebuilds a store's directory.
+// Package recovery plans the recovery of a Set from its copies, and rebuilds a store's directory. seqctl verify is a dry
+// run of the same code.
 //
 // [Decide] is a pure function. It takes the heads of all visible copies and a [Request], and returns a
 // [Plan] or a refusal that names the next step. It has three rules:
@@ -14,23 +14,11 @@
 //     A copy owns nothing of a space that was added after it, or that it has dropped; see dropped.go.
 //
 // [Survey] reads the heads. [Prepare] decides, reads the plan's copies in full, and decides again if one
-// is damaged. It also matches their spaces, by name, with those of the target.
-// A restore then replays them into a cluster, and a recovery combines them with [Merge].
+// is damaged. [Plan.Merge] combines them, and chooses the margin. [Rebuild] makes a data directory of the result, and
+// [Survey.Save] a backup.
 //
-// # Targets
-//
-// A recovery has one Set as its target. It asks the other Sets who owns the keys; see ownership.go. If the Set has no
-// copy at all, an [EmptyCopy] stands in for it.
-//
-// A restore merges copies into a cluster that serves. It leaves a Set as it is if the operator has named no backup of
-// its keys, and the Set is ahead of the nearby ones.
-//
-// A verification has no target, so it makes a plan for each cluster name in a folder, and fails if any of them
-// fails. A folder with a backup of the first Set must cover all Sets. Any other folder can recover only its own
-// Sets, so the verification checks those and warns that the others are missing.
-//
-// The clocks may be wrong by 10 s. A backup that is dated within 10 s after a restore into an open cluster is
-// therefore treated as if it predated that restore, and a later restore of it can add that margin again.
+// A recovery asks the other Sets who owns the keys; see ownership.go. If the Set has no copy at all, an [EmptyCopy] stands
+// in for it. [Survey.DryRun] asks nobody, because it assumes that all Sets are lost.
 //
 // # Margins
 //
@@ -39,23 +27,15 @@
 // every three days. In an ordinary space, a key counts with the steps that it reserves. Many quiet keys do not add up.
 //
 // A Set remembers the margins of all its recoveries and reopens, and neither adds one again that the data includes.
-// seqctl restore adds their sum to its own. It keeps a key's earlier gaps, but gives them the cause "advance".
+// Another Set's margin is added only if a migration may have brought it; see carry.go.
 //
 // # Users and spaces
 //
 // A recovery has the users of its base, unless a surviving Set has newer ones. It needs --allow-logins-off if that would
-// turn logins off. A restore leaves the cluster's users alone.
+// turn logins off.
 //
-// A restore adds missing spaces in their original order. If the target has its spaces in another order, the restore
-// refuses until a mapping keeps the Redis database numbers.
-//
-// A space that is dropped in a backup stays dropped, unless it shows signs of life:
-//
-//   - If a later backup has the space, or a running Set has seen it come back, the plan keeps the space if it takes
-//     its settings from there. Otherwise it refuses, and names the backups to exclude.
-//   - If a restore or recovery has brought the space back in the target, the plan keeps it.
-//   - If the space has keys in the target of a restore, the plan refuses. With another cluster's backup, it keeps the
-//     space instead, which gets none of the dropped counters.
+// A space that is dropped in the base stays dropped. If a later backup has the space, or a running Set has seen it come
+// back, the plan refuses, and names the backups to exclude.
 //
 // # Files of counters
 //
@@ -63,11 +43,10 @@
 // directory. A file that is empty, is a pipe, lacks its final line break or has an invalid
 // row is refused.
 //
-// A [Table] replaces the margin of one space. Its file must not be older than the data, or than a restore of the
-// same Set in the journal, so one file can serve each lost Set once. An interrupted recovery can be repeated with
-// the same file. So can a finished one from the node's own data, while the node is its Set's only member and the
-// file's keys are unused. No row may exceed what its key would get with the margin, because a later recovery from
-// the same backup relies on that margin.
+// A [Table] replaces the margin of one space. Its file must not be older than the data, or than a recovery of the same
+// keys, so one file can serve each lost Set once. An interrupted recovery can be repeated with the same file. So can a
+// finished one from the node's own data, while the node is its Set's only member and the file's keys are unused. No row
+// may exceed what its key would get with the margin.
 //
 // In an ordinary space, a backup does not show how much of a reserved range a key has used. A key with
 // a reserved range therefore continues above it, and counts as absent if the file lacks it. Once the space has continued from a file, such
@@ -91,11 +70,10 @@
 //	c     11:00  prod     recovered      1,070          1,005  1,000
 //	d     11:30  test     log index 12   7              -      0
 //
-// For a target named prod, the plan ignores d. It does not download a, because b is from later in the same
+// For a node of prod, the plan ignores d. It does not download a, because b is from later in the same
 // log. It loads c, which has the most current settings, and b, which c does not continue.
 //
-// The restore journal shows that b lacks the recovery, so its Missed is 1,000. In the merge, b Leads for
-// key 1, which ends at 9,100 + 1,000. Key 2 ends at 1,005. Every other key starts at the highest
+// In the merge, b Leads for key 1, which ends at 9,100. Key 2 ends at 1,005. Every other key starts at the highest
 // Untouched, 1,000. Had c reserved key 1 up to 9,500, its Excess over b would be 400. The command then
 // adds its margin, for the time since 10:00, because that is when the oldest leading copy was made.
 package recovery

@@ -20,24 +20,6 @@ type lineage []*Copy
 
 func (l lineage) newest(id string) *Copy { return first(l, func(c *Copy) bool { return c.ID() == id }) }
 
-// replaced reports whether one cluster was restored from another, which has made no backup since.
-func (l lineage) replaced(successor, id string) bool {
-	made := l.newest(id).Made
-	return slices.ContainsFunc(l, func(c *Copy) bool { return c.ID() == successor && status.Replaced(c.Meta.Recovery.Ancestors, id, made) })
-}
-
-// current returns the first copy of each cluster among some copies, unless another of them has replaced it.
-func (l lineage) current(among []*Copy) []*Copy {
-	clusters := onePerCluster(among)
-	current := filter(clusters, func(c *Copy) bool {
-		return !slices.ContainsFunc(clusters, func(other *Copy) bool { return l.replaced(other.ID(), c.ID()) })
-	})
-	if len(current) == 0 { // They were restored into each other.
-		return clusters
-	}
-	return current
-}
-
 // mayBeMeant reports whether an operator who names a folder may want another cluster than the target's
 // own. A new cluster may have been created by mistake after a loss, so having data proves nothing. The
 // target's cluster is meant if it is in the folder too, and has run beside the other one, not before it.
@@ -49,7 +31,7 @@ func (l lineage) mayBeMeant(other, own string) bool {
 		return false
 	}
 	ranBeside := slices.ContainsFunc(inFolder(own), func(c *Copy) bool { return c.Made.Before(l.newest(other).Made) })
-	return !ranBeside || l.replaced(other, own)
+	return !ranBeside
 }
 
 func onePerCluster(all []*Copy) (firsts []*Copy) {
@@ -67,7 +49,7 @@ func (p *Plan) identify(all []*Copy) (anchor *Copy, err error) {
 	known := lineage(filter(newestFirst(all), func(c *Copy) bool { return c.Meta != nil }))
 	named := filter(all, func(c *Copy) bool { return c.Origin == Named })
 	for _, c := range named {
-		if g := &c.Meta.Genesis; q.Recover != "" && (g.Cluster != q.Cluster || g.Set != q.Recover && !q.LacksBackup()) {
+		if g := &c.Meta.Genesis; g.Cluster != q.Cluster || g.Set != q.Recover && !q.LacksBackup() {
 			err := fmt.Errorf("%s is from Set %s of cluster %s, but this node is configured for Set %s of %s",
 				c.Name, g.Set, g.Cluster, q.Recover, q.Cluster)
 			if g.Cluster == q.Cluster {
@@ -77,32 +59,20 @@ func (p *Plan) identify(all []*Copy) (anchor *Copy, err error) {
 		}
 	}
 	if len(named) > 0 {
-		anchor = known.current(named)[0]
+		anchor = named[0]
 	} else if anchor, err = p.chooseCluster(known); errors.Is(err, errNoBackup) {
 		return nil, cmp.Or(p.checkUnreadable(all), err)
 	} else if err != nil {
 		return nil, err
 	}
 
-	p.chosen, p.own = map[string]bool{}, map[string]bool{}
-	for _, c := range known.current(append(named, anchor)) {
-		p.chosen[c.ID()] = true
-	}
+	p.own = map[string]bool{}
 	for _, c := range onePerCluster(known) {
-		for id := range p.chosen {
-			if c.ID() == id || known.replaced(id, c.ID()) || known.replaced(c.ID(), id) {
-				p.own[c.ID()] = true
-			}
-		}
-		if c.ID() == q.ClusterID || lineage(named).newest(c.ID()) != nil {
-			p.own[c.ID()] = true
-		}
+		p.own[c.ID()] = c.ID() == anchor.ID() || c.ID() == q.ClusterID || lineage(named).newest(c.ID()) != nil
 		if !p.concerns(c, anchor) {
 			p.note("ignoring the backups of %s", c.Whose())
 		} else if c.ID() != anchor.ID() && c.Dated() && c.Made.After(known.newest(anchor.ID()).Made) {
 			p.note("warning: %s is newer, but from %s: for its users and settings, name it instead", c.Name, c.Whose())
-		} else if len(named) == 0 && known.replaced(anchor.ID(), c.ID()) {
-			p.note("assuming that this cluster has replaced %s; if it was a rehearsal, name %s instead", c.Whose(), shell.Quote(c.Name))
 		}
 	}
 	return anchor, nil
@@ -115,7 +85,7 @@ func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
 	if len(offered) == 0 {
 		return nil, fmt.Errorf("the folder cannot be restored: %w", errNoBackup)
 	}
-	fitting := known.current(filter(offered, func(c *Copy) bool { return q.Cluster == "" || c.Meta.Genesis.Cluster == q.Cluster }))
+	fitting := onePerCluster(filter(offered, func(c *Copy) bool { return c.Meta.Genesis.Cluster == q.Cluster }))
 	own := lineage(offered).newest(q.ClusterID)
 	rivals := filter(fitting, func(c *Copy) bool { return own != nil && known.mayBeMeant(c.ID(), own.ID()) })
 	problem := "the folder has no backup of this cluster, " + q.Cluster
@@ -131,10 +101,8 @@ func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
 		return fitting[0], nil
 	case len(fitting) > 1:
 		problem = "the folder has backups of several clusters"
-	case q.Recover != "":
-		return nil, fmt.Errorf("%s, but one of %s: nothing was changed: name another folder, or correct the setting cluster", problem, offered[0].Whose())
 	default:
-		fitting = known.current(offered)
+		return nil, fmt.Errorf("%s, but one of %s: nothing was changed: name another folder, or correct the setting cluster", problem, offered[0].Whose())
 	}
 	var choices []string
 	var advised []*Copy
@@ -151,7 +119,7 @@ func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
 		}
 	}
 	orWithout := ""
-	if q.Recover != "" && len(advised) < len(fitting) {
+	if len(advised) < len(fitting) {
 		orWithout = fmt.Sprintf("; if your cluster has no backup of Set %s, follow %s", q.Recover, status.NoBackupRunbook)
 	}
 	if advised == nil {
@@ -164,40 +132,35 @@ func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
 // other names. The node's own data does not stand in for what the operator has expected there.
 func (p *Plan) namesOnlyOthers(known lineage) bool {
 	inFolder := filter(known, func(c *Copy) bool { return c.Origin == InFolder })
-	related := func(c *Copy) bool {
-		return c.Meta.Genesis.Cluster == p.request.Cluster || known.newest(p.request.ClusterID).Meta.Recovery.Ancestors[c.ID()] != 0
-	}
-	return len(inFolder) > 0 && !slices.ContainsFunc(inFolder, related)
+	return len(inFolder) > 0 && !slices.ContainsFunc(inFolder, func(c *Copy) bool { return c.Meta.Genesis.Cluster == p.request.Cluster })
 }
 
-// checkVersion refuses to recover data that this binary could not run. A merge replays only what it knows.
+// checkVersion refuses to recover data that this binary could not run.
 func (p *Plan) checkVersion() error {
 	version := p.Base.Meta.ClusterVersion()
 	if version <= state.MaxVersion {
 		return nil
 	}
-	problem := fmt.Sprintf("%s has cluster version %d, but this release supports only %d", p.Base.Name, version, state.MaxVersion)
-	if p.request.Recover == "" {
-		p.note("warning: %s: a merge leaves out the newer settings, and a recovery refuses it", problem)
-		return nil
-	}
-	return fmt.Errorf("%s: nothing was changed: use the newer release; to roll back, recover from a backup that predates the upgrade, "+
-		"in a folder of its own, and then add the newer one with seqctl restore --merge", problem)
+	return fmt.Errorf("%s has cluster version %d, but this release supports only %d: nothing was changed: use the newer release; to roll back, "+
+		"recover from a backup that predates the upgrade, in a folder of its own, and then add the newer one with seqctl restore --merge",
+		p.Base.Name, version, state.MaxVersion)
 }
 
-// LosesLogins returns a copy that has users although the plan's settings have none, or nil. Older backups of
-// the cluster do not count, because its users have been removed since.
-func (p *Plan) LosesLogins() *Copy {
-	if len(p.Settings().Users.List) > 0 {
-		return nil
-	}
-	return first(p.Visible, func(c *Copy) bool {
+// checkLogins refuses settings without users if another copy has users. Older backups of the cluster do not count,
+// because its users have been removed since.
+func (p *Plan) checkLogins() error {
+	withUsers := first(p.Visible, func(c *Copy) bool {
 		return len(c.Meta.Users.List) > 0 && (c.Origin == OwnData || !p.Owns(c) || c.Made.After(p.Base.Made))
 	})
+	if withUsers == nil || len(p.Settings().Users.List) > 0 || p.request.AllowLoginsOff {
+		return nil
+	}
+	return fmt.Errorf("logins will be off, so that anybody who reaches a node is served: %s has no users, although %s has: "+
+		"nothing was changed: name a backup with users, or pass --allow-logins-off", p.Base.Name, withUsers.Name)
 }
 
 // concerns reports whether a copy may hold numbers that the target has issued. A cluster of the same name
-// may: it can be a restore that recorded no lineage, or a start at 1 by mistake. Its counters are
+// may: it can be one that this cluster has replaced, or a start at 1 by mistake. Its counters are
 // loaded, because advancing a counter never repeats a number.
 func (p *Plan) concerns(c, anchor *Copy) bool {
 	return c.Meta == nil || p.Owns(c) || c.Meta.Genesis.Cluster == anchor.Meta.Genesis.Cluster
@@ -206,7 +169,7 @@ func (p *Plan) concerns(c, anchor *Copy) bool {
 // canBeBase passes over a Set that was bootstrapped empty in a recovery. That Set has started its versions again, and its
 // AllocSvrs know the bootstrap ID of the lost one.
 func (p *Plan) canBeBase(c *Copy) bool {
-	return c.Err == nil && (p.request.Recover == "" || c.Set == p.request.Recover && c.HasServed())
+	return c.Err == nil && c.Set == p.request.Recover && c.HasServed()
 }
 
 // chooseBase takes the settings from the most current copy of the anchor's cluster.
@@ -218,13 +181,7 @@ func (p *Plan) chooseBase(anchor *Copy) error {
 	}
 	if len(candidates) == 0 {
 		return fmt.Errorf("%s has no usable backup of Set %s here: nothing was changed: name a file of that Set; if there is none, follow %s",
-			anchor.Whose(), cmp.Or(p.request.Recover, anchor.Set), status.NoBackupRunbook)
-	}
-	if p.request.Recover == "" {
-		p.Base = slices.MaxFunc(candidates, func(a, b *Copy) int {
-			return cmp.Or(cmp.Compare(a.Meta.Users.Version, b.Meta.Users.Version), cmp.Compare(a.Meta.Published.Map.Version, b.Meta.Published.Map.Version))
-		})
-		return nil
+			anchor.Whose(), p.request.Recover, status.NoBackupRunbook)
 	}
 	if !slices.Contains(candidates, anchor) {
 		anchor = cmp.Or(first(candidates, (*Copy).Dated), candidates[0])
@@ -236,6 +193,7 @@ func (p *Plan) chooseBase(anchor *Copy) error {
 	if p.Base.Meta.Users.Version != anchor.Meta.Users.Version {
 		p.note("warning: the two may have different users: check seqctl user list afterwards")
 	}
+	p.ofCluster = filter(p.Visible, func(c *Copy) bool { return c.ID() == p.Base.ID() })
 	err := p.reconcile()
 	p.Visible = filter(p.Visible, p.bearsOnBase)
 	return err

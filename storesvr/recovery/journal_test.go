@@ -1,40 +1,44 @@
 package recovery
 
 import (
-	"path/filepath"
-	"reflect"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/storesvr/backup"
-	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
+	"github.com/seqsvr/seqsvr/internal/testkit/servers"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
-func TestJournalListsOnlyRestoresMadeAfterTheBackup(t *testing.T) {
-	paths := []string{filepath.Join(t.TempDir(), "b.s1"), filepath.Join(t.TempDir(), "b.s2")}
-	j, err := ReadJournal(paths)
-	if err != nil {
-		t.Fatal(err)
+func TestJournalOfAnEarlierReleaseAddsTheMarginsThatTheBackupLacks(t *testing.T) {
+	server, replica, s := servers.StartMemoryBucket(t), servers.StartMemoryBucket(t), backuptest.New("prod", "a")
+	// entry has the format of release 0.15.0.
+	entry := func(after time.Duration, cluster string, margin int) string {
+		return fmt.Sprintf(`{"time_ms":%d,"cluster":%q,"target_id":"a","margin":%d,"reopened":true,"sets":["s1"],"pending":["n1"]}`,
+			start.Add(after).UnixMilli(), cluster, margin)
 	}
-	missed := JournalEntry{TimeMS: 200_000, Cluster: "chat", Margin: 9}
-	for _, e := range []JournalEntry{
-		{TimeMS: 1000, Cluster: "chat", Margin: 1},
-		{TimeMS: 99_000, Cluster: "chat", Margin: 1},
-		{TimeMS: 150_000, Cluster: "other", Margin: 1},
-		{TimeMS: 200_000, Cluster: "chat", Margin: 1},
-		missed,
-	} {
-		j.Put(e)
+	s.Recovery.Restores = []int64{start.Add(-time.Second).UnixMilli()}
+	upload(server, s, 0)
+	upload(replica, s, 0)
+	server.Put(journalName, fmt.Appendf(nil, "[%s,%s,%s,%s,%s]\n", entry(-time.Hour, "prod", 1), entry(-time.Second, "prod", 10),
+		entry(time.Minute, "other", 100), entry(time.Hour, "prod", 5), entry(2*time.Hour, "prod", 20_000)))
+	replica.Put(journalName, []byte("["+entry(time.Hour, "prod", 1000)+"]"))
+	p, err := prepare(t, firstSet, server.URL, replica.URL)
+	testenv.Must(t, err)
+	if p.Base.Missed != 21_000 || len(p.Missed()) != 2 {
+		t.Errorf("the base has missed %d in %v", p.Base.Missed, p.Missed())
 	}
-	if err := j.Write(); err != nil {
-		t.Fatal(err)
-	}
-	file := backup.Summary{Made: time.UnixMilli(100_000), Meta: &state.Meta{}}
-	file.Meta.Genesis.Cluster, file.Meta.Recovery.Restores = "chat", []int64{99_000}
-	for _, paths := range [][]string{paths, paths[1:]} {
-		j, err := ReadJournal(paths)
-		if got := j.MissedBy([]backup.Summary{file}); err != nil || !reflect.DeepEqual(got, []JournalEntry{missed}) {
-			t.Errorf("%q: %+v, %v", paths, got, err)
-		}
+}
+
+func TestDeniedJournalIsAbsentOnlyIfTheListingLacksIt(t *testing.T) {
+	server := servers.StartMemoryBucket(t)
+	upload(server, backuptest.New("prod", "a"), 0)
+	server.Refuse("GET", journalName, "AccessDenied")
+	_, err := prepare(t, firstSet, server.URL)
+	testenv.Must(t, err)
+	server.Put(journalName, []byte("[]"))
+	if _, err := prepare(t, firstSet, server.URL); !strings.Contains(fmt.Sprint(err), "restore journal") {
+		t.Errorf("an unreadable journal was ignored: %v", err)
 	}
 }

@@ -101,7 +101,7 @@ func (p *Plan) checkUnreadable(all []*Copy) error {
 	var problems, flags []string
 	archived := 0
 	for _, c := range filter(all, func(c *Copy) bool { return c.Err != nil }) {
-		ofUnaffectedSet := p.request.Recover != "" && p.Base != nil && !p.bearsOnBase(c)
+		ofUnaffectedSet := p.Base != nil && !p.bearsOnBase(c)
 		switch later := p.continuation(c, p.Visible); {
 		case ofUnaffectedSet:
 		case later != nil:
@@ -121,7 +121,7 @@ func (p *Plan) checkUnreadable(all []*Copy) error {
 	}
 	return errors.New(strings.Join(problems, "; ") + ": nothing was changed: make it readable, or repeat the command with " +
 		strings.Join(flags, " ") + ", and with another node's newest backup or " +
-		p.request.adviseMargin(p.Load) + " that covers what is lost")
+		adviseMargin(p.Load) + " that covers what is lost")
 }
 
 // hasLaterByName reports whether a store's name for old shows that its Set has a later, readable copy.

@@ -21,8 +21,6 @@ type Share struct {
 	Uncovered bool
 	// ReservedAbove has the spaces in which it has reserved a number that the first copy could still issue.
 	ReservedAbove []terms.SpaceID
-	// Skipped is true if some of its counters have no place in the spaces of the first copy.
-	Skipped bool
 }
 
 // Merged is the result of a merge.
@@ -33,19 +31,14 @@ type Merged struct {
 	Shares []Share
 }
 
-// Merge writes a snapshot that has each key's maximum over all copies, and the settings of the first.
-// Keys outside the first copy's ranges belong to other Sets, and are left out. It needs constant
+// Merge writes a snapshot that has each key's maximum over all copies, and the given settings.
+// Keys outside their ranges belong to other Sets, and are left out. It needs constant
 // memory.
 //
 // A key's gaps are those of the copy that has issued the most. The numbers from there to the maximum
 // are stored as a reserved range, so that the restore margin, which must follow, declares them as a gap.
-func Merge(ctx context.Context, w io.Writer, all []*Copy) (*Merged, error) {
-	return MergeWith(ctx, w, all[0].Meta, all)
-}
-
-// MergeWith is Merge with other settings, and thus other ranges, than those of the first copy. It takes
-// the spaces of the tables from those too.
-func MergeWith(ctx context.Context, w io.Writer, settings *state.Meta, all []*Copy, tables ...*Table) (*Merged, error) {
+// The spaces of the tables are taken from those too.
+func Merge(ctx context.Context, w io.Writer, settings *state.Meta, all []*Copy, tables ...*Table) (*Merged, error) {
 	m := &merger{Shares: make([]Share, len(all)), fence: settings.CutoverFence()}
 	m.mergeMeta(settings, all)
 	for i, c := range all {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/backup/bucket"
 )
@@ -21,6 +22,11 @@ type Place interface {
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
 	// Peek is like Open, for a caller that reads only the start.
 	Peek(ctx context.Context, name string) (io.ReadCloser, error)
+	// Join returns the complete name of a file in the place. Put and Remove take the file's own name.
+	Join(file string) string
+	// Put stores a file durably. Readers see all of it or nothing.
+	Put(ctx context.Context, file string, content io.Reader, size int64) error
+	Remove(ctx context.Context, file string) error
 }
 
 // Dir is a directory of backups.
@@ -48,6 +54,23 @@ func (Dir) Open(_ context.Context, name string) (io.ReadCloser, error) { return 
 
 // Peek implements Place.
 func (d Dir) Peek(ctx context.Context, name string) (io.ReadCloser, error) { return d.Open(ctx, name) }
+
+// Join implements Place.
+func (d Dir) Join(file string) string { return filepath.Join(string(d), file) }
+
+// Put implements Place.
+func (d Dir) Put(_ context.Context, file string, content io.Reader, _ int64) error {
+	if err := files.MkdirAll(string(d), 0o700); err != nil {
+		return err
+	}
+	return backup.File(d.Join(file), func(w io.Writer) error {
+		_, err := io.Copy(w, content)
+		return err
+	})
+}
+
+// Remove implements Place.
+func (d Dir) Remove(_ context.Context, file string) error { return os.Remove(d.Join(file)) }
 
 // IsFolder reports whether a path or URL names a place, and not one backup.
 func IsFolder(name string) bool {

@@ -40,8 +40,8 @@ func trueFirst(a, b bool) int {
 
 func (c *Copy) lastMigration() sets.MoveID { return LastMigration(c.Meta) }
 
-// ForMerge returns the copies to load, Base first, and the others by how current their settings are.
-func (p *Plan) ForMerge() []*Copy {
+// forMerge returns the copies to load, Base first, and the others by how current their settings are.
+func (p *Plan) forMerge() []*Copy {
 	others := filter(p.Load, func(c *Copy) bool { return c != p.Base })
 	bySettings(others, p.Base)
 	return append([]*Copy{p.Base}, others...)

@@ -29,10 +29,10 @@ type Survey struct {
 	// Notes receives a line for each copy that is excluded.
 	Notes  io.Writer
 	Copies []*Copy
-	// Journals has a name in each place that was given or searched, beside which a restore journal may lie.
-	Journals []string
 
-	seen map[string]bool
+	// homes has the folders that were given, and those of the named files. A recovery saves its result in each.
+	homes []Place
+	seen  map[string]bool
 }
 
 // AddNamed adds the files and folders that the operator has named, and the backups next to those files.
@@ -50,7 +50,11 @@ func (s *Survey) AddNamed(ctx context.Context, names []string) error {
 		if err != nil {
 			return err
 		}
-		s.Copies, s.Journals, beside = append(s.Copies, c), append(s.Journals, name), append(beside, c.place)
+		s.Copies, beside = append(s.Copies, c), append(beside, c.place)
+		if target, err := filepath.EvalSymlinks(name); err == nil { // A link's neighbors are also those of its target.
+			beside = append(beside, Dir(filepath.Dir(target)))
+		}
+		s.addHome(beside[len(beside)-1])
 	}
 	for _, name := range names {
 		if !IsFolder(name) {
@@ -75,16 +79,16 @@ func (s *Survey) AddFolder(ctx context.Context, name string, origin Origin) erro
 	if err != nil {
 		return err
 	}
-	inside := filepath.Join(name, backup.Suffix)
-	if b, ok := place.(bucketPlace); ok {
-		inside = b.folder.URL.Join(backup.Suffix).String()
-	}
-	if s.excludesPlace(name, origin) {
-		fmt.Fprintf(s.Notes, "warning: ignoring any restore journal in %s\n", name)
-	} else {
-		s.Journals = append(s.Journals, inside)
+	if !s.excludesPlace(name, origin) {
+		s.addHome(place)
 	}
 	return s.search(ctx, place, origin, func(string) bool { return true })
+}
+
+func (s *Survey) addHome(place Place) {
+	if !slices.ContainsFunc(s.homes, func(p Place) bool { return canonical(p.String()) == canonical(place.String()) }) {
+		s.homes = append(s.homes, place)
+	}
 }
 
 // Excludes is like Exclusions.Has, and tells the operator.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/brief"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -19,7 +18,7 @@ func (p *Plan) reconcile() (err error) {
 	if p.request.Survivors == nil {
 		return nil
 	}
-	p.survivors = p.request.Survivors(p.Base, filter(p.Visible, func(c *Copy) bool { return c.ID() == p.Base.ID() }))
+	p.survivors = p.request.Survivors(p.Base, p.ofCluster)
 	if p.Base.Meta.Directory != nil {
 		p.takeNewerUsers()
 	}
@@ -134,30 +133,5 @@ func (p *Plan) coverGained() error {
 			gained = gained.without(c.Ranges())
 		}
 	}
-	return p.checkCovered(p.Base.Set, gained, nil)
-}
-
-// CarrySurvivorMargins raises Missed by the restores of the surviving Sets, of which this machine's journal need
-// not know. It returns what it has added to the base.
-//
-// The ranges do not show which keys have those margins. A key may have passed through any Set, or have left and
-// returned, and even an aborted migration makes the target's new keys start as high as the source's. But
-// Untouched travels with the keys, so its highest value bounds what any of them has gained.
-func (p *Plan) CarrySurvivorMargins() terms.Seq {
-	var highest terms.Seq
-	migrated := p.Ownership != nil
-	for _, s := range p.survivors {
-		highest = max(highest, s.Untouched)
-		migrated = migrated || LastMigration(s) > p.Base.lastMigration()
-	}
-	if !migrated {
-		return 0
-	}
-	lacks := func(c *Copy) terms.Seq { return highest - min(highest, c.Untouched) }
-	for _, c := range p.Load {
-		if c.ID() == p.Base.ID() {
-			c.Missed += lacks(c)
-		}
-	}
-	return lacks(p.Base)
+	return p.checkUncovered(gained)
 }

@@ -4,33 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
-
-func TestAMigrationMayHaveBroughtTheMarginOfAnySurvivor(t *testing.T) {
-	for name, c := range map[string]struct {
-		ownership    *Ownership
-		ended        sets.MoveID
-		base, source terms.Seq
-	}{
-		"keys have moved":         {ownership: &Ownership{}, base: 9000, source: 8905},
-		"a migration was aborted": {ended: 1, base: 9000, source: 8905},
-		"there was no migration":  {source: 5},
-	} {
-		base, source := &Copy{}, &Copy{Missed: 5}
-		base.Set, base.Meta = "s1", &state.Meta{}
-		source.Set, source.Meta, source.Untouched = "s2", &state.Meta{}, 100
-		p := &Plan{Base: base, Load: []*Copy{base, source}, Ownership: c.ownership, survivors: []*state.Meta{
-			{Genesis: state.Genesis{Set: "s3"}, Untouched: 9000, MovesEnded: c.ended},
-			{Genesis: state.Genesis{Set: "s2"}, Untouched: 700},
-		}}
-		if added := p.CarrySurvivorMargins(); added != c.base || base.Missed != c.base || source.Missed != c.source {
-			t.Errorf("%s: added %d, and the copies have missed %d and %d", name, added, base.Missed, source.Missed)
-		}
-	}
-}
 
 func TestThePlanSaysWhichSetWillClose(t *testing.T) {
 	p := &Plan{Ownership: &Ownership{

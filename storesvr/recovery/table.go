@@ -32,7 +32,8 @@ type Findings struct {
 	// Outdated is true if some keys count as behind because a copy is later than the table.
 	Outdated bool
 	// Witnessed is true if the space has continued from a file on this very node, which is still its Set's only
-	// member. The node's data then shows every use since, so the table's date does not matter.
+	// member, and no copy stems from another recovery. The node's data then shows every use since, so the table's date
+	// does not matter.
 	Witnessed bool
 }
 
@@ -97,7 +98,8 @@ func newTableCursor(t *Table, all []*Copy, restored func(terms.Key) bool) *table
 	for _, saved := range all {
 		if saved.isExempt(t.Space.Name) {
 			c.exempt[saved], c.hasOwnData = true, c.hasOwnData || saved.Origin == OwnData
-			t.Witnessed = t.Witnessed || saved.Origin == OwnData && saved.Missed == 0 && len(saved.Meta.Stores) <= 1
+			recoveredElsewhere := saved.Missed > 0 || slices.ContainsFunc(all, func(c *Copy) bool { return !c.restoresAreIn(saved.Meta) })
+			t.Witnessed = t.Witnessed || saved.Origin == OwnData && !recoveredElsewhere && len(saved.Meta.Stores) <= 1
 		}
 	}
 	c.next, c.stop = iter.Pull2(func(yield func(terms.Key, terms.Seq) bool) {
@@ -205,4 +207,25 @@ func withExample(examples []Example, n *counter, inTable terms.Seq, copies []*cu
 		}
 	}
 	return append(examples, e)
+}
+
+// Restore is an earlier recovery or reopening, after which the Set's keys may have been used.
+type Restore struct {
+	At time.Time
+	// Exports is as in backup.Recovered.
+	Exports []int64
+}
+
+// Earlier returns the restores of which the copies and the journal know. A table must be later than all of them.
+func (p *Plan) Earlier() (all []Restore) {
+	for _, c := range p.Visible {
+		all = append(all, Restore{At: c.lastRestore(), Exports: c.Recovered.Exports})
+	}
+	for _, e := range p.journal {
+		// Another cluster may have divided the keys differently.
+		if e.TargetID != p.Base.ID() || e.Sets == nil || slices.Contains(e.Sets, p.Base.Set) {
+			all = append(all, Restore{At: time.UnixMilli(e.TimeMS), Exports: e.Exports})
+		}
+	}
+	return all
 }

@@ -17,14 +17,14 @@ import (
 
 // Check prints the tallies of the tables, and refuses the likely slips. The other spaces get the given margin.
 // The Set may have issued numbers after each of the restores in served.
-func (f *Files) Check(out io.Writer, margin terms.Seq, served []recovery.JournalEntry) error {
+func (f *Files) Check(out io.Writer, margin terms.Seq, served []recovery.Restore) error {
 	var doubtful uint64
 	var tooOld, tooHigh error
 	for _, file := range f.files {
 		file.printPlan(out)
 		tooOld = cmp.Or(tooOld, file.checkDate(served))
 		t := file.table.Tally
-		// A later restore of the same backup relies on this one having stayed within its margin.
+		// A wrong column would move the counters for good.
 		if t.Excess > margin {
 			tooHigh = cmp.Or(tooHigh, fmt.Errorf("%s has the number %d, which is further above the backup than any key "+
 				"is assumed to have grown: check that the column has sequence numbers, and not IDs or times; "+
@@ -62,18 +62,17 @@ func (f *file) printPlan(out io.Writer) {
 }
 
 // checkDate refuses a file that was written before the space last issued numbers, as far as the dates tell.
-func (f *file) checkDate(served []recovery.JournalEntry) error {
+func (f *file) checkDate(served []recovery.Restore) error {
 	t := &f.table
 	if t.Witnessed {
 		return nil
 	}
-	for _, e := range slices.Backward(served) {
-		at := time.UnixMilli(e.TimeMS)
+	for _, e := range served {
 		if slices.Contains(e.Exports, t.Exported.UnixNano()) {
-			return fmt.Errorf("%s has served the restore of %s", f.path, date(at))
+			return fmt.Errorf("%s has served the restore of %s", f.path, date(e.At))
 		}
-		if at.Sub(t.Exported) > recovery.FileTimeTick {
-			return fmt.Errorf("%s is older than the restore of %s", f.path, date(at))
+		if e.At.Sub(t.Exported) > recovery.FileTimeTick {
+			return fmt.Errorf("%s is older than the restore of %s", f.path, date(e.At))
 		}
 	}
 	if t.DataAsOf.Sub(t.Exported) >= time.Second { // The dates would otherwise look equal.

@@ -187,7 +187,7 @@ func (f *Files) Exception() string {
 
 func unchanged(err error) error { return fmt.Errorf("%w: nothing was changed", err) }
 
-// Exports returns the value of recovery.JournalEntry.Exports.
+// Exports returns the value of backup.Recovered.Exports.
 func (f *Files) Exports() (times []int64) {
 	for _, file := range f.files {
 		times = append(times, file.table.Exported.UnixNano())

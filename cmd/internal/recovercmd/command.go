@@ -60,7 +60,8 @@ The command refuses while a copy that may be newer is unreadable, or another mem
 data is running. --exclude overrides that. Every counter then advances by the restore margin, which
 is declared as a gap. The old files stay in the data directory, under ` + disk.AsidePrefix + `TIME.
 Other stores join when they start on empty directories; with data from before, they are refused.
-The command is safe to repeat.
+A backup of the result is written to backup_dir, to backup_url and next to each --backup, so those
+places must be writable. The command is safe to repeat.
 
 ` + fromtable.Help + `
 

@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -24,12 +23,16 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// plan surveys every copy that this node can see, and decides which to merge.
-func (r *Recovery) plan(ctx context.Context, survey *recovery.Survey) (*recovery.Plan, error) {
+// plan surveys every copy that this node can see, and decides which to merge. interrupted is the bootstrap ID of an
+// earlier attempt that has not been committed, or "".
+func (r *Recovery) plan(ctx context.Context, survey *recovery.Survey, interrupted string) (*recovery.Plan, error) {
 	if err := survey.AddNamed(ctx, r.backups); err != nil {
 		return nil, err
 	}
-	q := recovery.Request{Cluster: r.store.Cluster, Recover: r.store.Set, Sections: r.store.Sections, Margin: terms.Seq(r.margin), Exclude: r.exclude}
+	q := recovery.Request{
+		Cluster: r.store.Cluster, Recover: r.store.Set, Sections: r.store.Sections,
+		Margin: terms.Seq(r.margin), Exclude: r.exclude, AllowLoginsOff: r.allowLoginsOff,
+	}
 	ownErr := r.addOwnData(ctx, survey, &q)
 	for _, folder := range []string{r.store.BackupDir, r.store.BackupURL} {
 		if folder == "" {
@@ -39,6 +42,7 @@ func (r *Recovery) plan(ctx context.Context, survey *recovery.Survey) (*recovery
 			return nil, err
 		}
 	}
+	survey.ForgetResult(interrupted)
 	survey.WarnOfUnmatched(r.store.Data, r.store.Set)
 	if len(r.backups) == 0 && ownErr != nil {
 		if !q.LacksBackup() || len(r.store.Directory) > 0 || survey.HasBackup() {
@@ -60,6 +64,10 @@ func (r *Recovery) plan(ctx context.Context, survey *recovery.Survey) (*recovery
 	if _, silent := errors.AsType[*recovery.SilentError](err); silent && r.others.wantLogin.Load() {
 		err = errors.New("another Set wants a login that this data lacks, so it cannot say who owns the keys: nothing was changed: " +
 			"add a later backup of any Set to the folder of backups")
+	}
+	if err == nil && r.others.wantLogin.Load() && len(p.Settings().Users.List) == 0 && !r.allowLoginsOff {
+		err = fmt.Errorf("logins will be off, so that anybody who reaches a node is served: %s has no users, although another Set "+
+			"wants a login: nothing was changed: add a later backup of any Set to its folder, or pass --allow-logins-off", p.Base.Name)
 	}
 	return p, err
 }
@@ -137,54 +145,4 @@ func hasStoreFiles(dir string) bool {
 		}
 	}
 	return false
-}
-
-// merge writes each key's maximum to mergedFile.
-func (r *Recovery) merge(ctx context.Context, out io.Writer, settings *state.Meta, all []*recovery.Copy) (
-	merged *recovery.Merged, err error,
-) {
-	if err := backup.File(filepath.Join(r.store.Data, mergedFile), func(w io.Writer) error {
-		// A rebuild skips the header line.
-		if _, err := fmt.Fprintln(w, "merged copies"); err != nil {
-			return err
-		}
-		merged, err = recovery.MergeWith(ctx, w, settings, all, r.counters.Tables()...)
-		return err
-	}); err != nil {
-		return nil, fmt.Errorf("merge the copies: %w: nothing was changed", err)
-	}
-	fmt.Fprintf(out, "taking each key's maximum; copies read: %d\n", len(all))
-	for i, c := range all {
-		if merged.Shares[i].Leads && !c.AsOf().IsZero() {
-			fmt.Fprintf(out, "using counters of %s, as of %s\n", c.Name, c.AsOf().Format(time.RFC3339))
-		}
-	}
-	return merged, nil
-}
-
-// dataAge returns the time since which a counter may have grown unseen, and the peak rate until then.
-// That is the time of the most current copy, or of an earlier one whose history it does not continue.
-// The sources of keys that the Set has received count too, even if they have no counter yet.
-// The time is zero if the Set has no copy with a date.
-func dataAge(all, sources []*recovery.Copy, merged *recovery.Merged) (since time.Time, peak uint64) {
-	current := slices.IndexFunc(all, func(c *recovery.Copy) bool {
-		ofOtherSet := c.ID() == all[0].ID() && c.Set != all[0].Set
-		// A copy says nothing about the growth of a space that it has dropped, and that now comes back.
-		lacksSpace := slices.ContainsFunc(terms.LiveNames(merged.Meta.Spaces()), c.HasDropped)
-		return c.Dated() && !ofOtherSet && !lacksSpace
-	})
-	if current < 0 {
-		return time.Time{}, 0
-	}
-	for i, c := range all {
-		counts := i == current || merged.Shares[i].Leads || slices.Contains(sources, c)
-		if !c.Dated() || !counts {
-			continue
-		}
-		if since.IsZero() || c.AsOf().Before(since) {
-			since = c.AsOf()
-		}
-		peak = max(peak, c.PeakRate())
-	}
-	return since, peak
 }

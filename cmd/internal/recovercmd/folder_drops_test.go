@@ -3,14 +3,12 @@ package recovercmd
 import (
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -30,11 +28,7 @@ type dropHistory struct {
 
 // playDrops ends with a backup of each Set, so the cluster's last state is what the commands must bring back.
 func playDrops(t *testing.T, seed uint64) *dropHistory {
-	h := &dropHistory{history: &history{
-		T: t, random: rand.New(rand.NewPCG(testenv.Seed(1), seed)), dir: t.TempDir(),
-		now: time.Now().Add(-9 * time.Hour), files: map[string]*saved{},
-	}}
-	h.prod = h.newLife("c")
+	h := &dropHistory{history: newHistory(t, seed)}
 	var beforeDrop *life
 	for range 10 + h.random.IntN(20) {
 		l, key := h.prod, h.random.Uint64N(modelKeys)

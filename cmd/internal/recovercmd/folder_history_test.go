@@ -92,9 +92,14 @@ func keyIn(spaces []terms.Space, key uint64) (k terms.Key, ok bool) {
 	return k, true
 }
 
-func playHistory(t *testing.T, seed uint64) *history {
+func newHistory(t *testing.T, seed uint64) *history {
 	h := &history{T: t, random: rand.New(rand.NewPCG(testenv.Seed(1), seed)), dir: t.TempDir(), now: time.Now().Add(-9 * time.Hour), files: map[string]*saved{}}
 	h.prod = h.newLife("c")
+	return h
+}
+
+func playHistory(t *testing.T, seed uint64) *history {
+	h := newHistory(t, seed)
 	h.backUp(h.prod, 0)
 	for range 10 + h.random.IntN(30) {
 		l := h.prod

@@ -18,6 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/storesvr"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/recovery"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -129,22 +130,55 @@ func (h *history) source(set string) string {
 	return h.pick(func(s *saved) bool { return s.of == h.prod && !s.damaged && strings.HasPrefix(s.set, set) })
 }
 
-// checkVerify follows the advice of seqctl verify.
+// checkVerify compares seqctl verify with the recoveries of both Sets, and follows the advice of their refusals.
 func (h *history) checkVerify() {
 	verify := h.verify()
-	a := h.followAdvice(h.dir, func(a *attempt) (string, error) {
+	h.followAdvice(h.dir, func(a *attempt) (string, error) {
 		out, err := verify(a)
 		if strings.HasPrefix(fmt.Sprint(err), "cluster staging cannot") { // Those of the wanted cluster come first.
 			err = nil
 		}
+		if refusal := h.tryRecoveries(a); (refusal == nil) != (err == nil) {
+			h.Fatalf("verify ends with %v, but recover with %v: %+v", err, refusal, a)
+		}
 		return out, err
 	})
-	testenv.Must(h, a.err)
+}
+
+// tryRecoveries recovers the Sets that seqctl verify covers, and removes the results again.
+func (h *history) tryRecoveries(a *attempt) error {
+	defer func() {
+		all, _ := filepath.Glob(filepath.Join(h.dir, "*"+backup.Suffix))
+		for _, path := range all {
+			if h.files[path] == nil {
+				testenv.Must(h, os.Remove(path))
+			}
+		}
+	}()
+	recoverSet := func(set string, exclude []string, running ...*state.Meta) (recovered *state.Meta, err error) {
+		m := &machine{t: h, set: set, data: filepath.Join(cluster.MemoryDir(h), "data"), holds: map[string]counters{}, otherSets: running}
+		if _, err = m.recover(folderMargin, []string{a.source}, exclude); err == nil {
+			m.run(func(st *state.State, _ *disk.Store) { recovered = new(st.Clone()) })
+		}
+		return recovered, err
+	}
+	first, err := recoverSet("s1", append([]string{"s2"}, a.exclude...))
+	if err != nil || a.source != h.dir {
+		return err
+	}
+	hasBackup := false // Without one, a Set that has no keys starts empty.
+	for path, s := range h.files {
+		hasBackup = hasBackup || s.of.name == "c" && s.set == "s2" && !slices.Contains(a.exclude, path)
+	}
+	if hasBackup || len(first.Published.Map.Owned("s2")) > 0 {
+		_, err = recoverSet("s2", a.exclude, first)
+	}
+	return err
 }
 
 // checkLostSet plans the recovery of the second Set while the first one runs.
 func (h *history) checkLostSet() {
-	q := recovery.Request{Cluster: "c", Recover: "s2", Sections: 4, Margin: folderMargin}
+	q := recovery.Request{Cluster: "c", Recover: "s2", Sections: 4, Margin: folderMargin, AllowLoginsOff: true}
 	q.Survivors = func(base *recovery.Copy, _ []*recovery.Copy) []*state.Meta {
 		if base.ID() != h.prod.id {
 			return nil
@@ -259,7 +293,7 @@ func (h *history) checkRecover() {
 		h.checkRules(a, &st.Meta, opened)
 	})
 	// Its margin would hide a shortfall of the next command.
-	testenv.Must(h, os.Remove(filepath.Join(h.dir, ".seqsvr-restores.json")))
+	testenv.Must(h, os.Remove(regexp.MustCompile(`result is in (\S+):`).FindStringSubmatch(a.out)[1]))
 }
 
 // checkHistories verifies only some of them, because that starts processes.

@@ -1,11 +1,10 @@
 package recovercmd
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -139,9 +138,9 @@ func TestRecoveryRefusesALikelyWrongFileAndChangesNothing(t *testing.T) {
 			if out, err := m.recover(tableMargin, backup, nil); err == nil || !strings.Contains(err.Error(), c.says) {
 				t.Errorf("got %v, want %q\n%s", err, c.says, out)
 			}
-			written, _ := filepath.Glob(filepath.Join(filepath.Dir(backup[0]), ".seqsvr-*"))
+			written, _ := filepath.Glob(filepath.Join(filepath.Dir(backup[0]), "s1-n1-*"))
 			if hasStoreFiles(m.data) || len(written) > 0 {
-				t.Errorf("the refusal has left data or the journal %v", written)
+				t.Errorf("the refusal has left data or the result %v", written)
 			}
 		})
 	}
@@ -234,34 +233,68 @@ func TestRecoveryThatForgotTheFileNeedsANewExport(t *testing.T) {
 }
 
 func TestFileServesASetOnceUnlessThatRecoveryWasInterrupted(t *testing.T) {
-	const finished, pending = `"sets":["s1"]`, `"sets":["s1"],"pending":["n1"]`
-	for _, c := range []struct {
-		edit                string
-		unfinished, refused bool
+	for name, c := range map[string]struct {
+		// age is that of the file, which is negative if the database's clock is ahead.
+		age time.Duration
+		// rows has no key that the result keeps, if it is set.
+		rows        string
+		interrupted bool
 	}{
-		{finished, false, true}, {finished, true, true}, {`"sets":["s2"]`, false, false},
-		// Without the recovery's leftovers, the node may have served after a crash before the journal's last write.
-		{pending, true, false}, {pending, false, true},
+		"a finished recovery":     {},
+		"a clock that is ahead":   {age: -time.Hour},
+		"a file without any keys": {rows: "3,0\n"},
+		"an interrupted recovery": {interrupted: true},
 	} {
-		edit, refused := c.edit, c.refused
-		m, backup := machineWithBackup(t)
-		m.useTable("0,62\n1,7\n")
-		_, err := m.recover(tableMargin, backup, nil)
-		m.must(err)
-		m.lose(m.data)
-		if c.unfinished {
-			m.must(os.MkdirAll(filepath.Join(m.data, "recovery.tmp"), 0o700))
-		}
-		m.must(filepath.WalkDir(filepath.Dir(m.data), func(path string, _ fs.DirEntry, err error) error {
-			if err != nil || filepath.Base(path) != ".seqsvr-restores.json" {
-				return err
+		t.Run(name, func(t *testing.T) {
+			m := newMachine(t, cluster.MemoryDir(t))
+			backup := []string{m.backUp(false)}
+			m.useTable(cmp.Or(c.rows, "0,62\n"))
+			m.ageTable(c.age)
+			m.lose(m.data)
+			_, err := m.recover(tableMargin, backup, nil)
+			m.must(err)
+			if c.interrupted {
+				m.uncommit()
+			} else {
+				m.lose(m.data)
 			}
-			text, err := os.ReadFile(path)
-			return errors.Join(err, os.WriteFile(path, []byte(strings.ReplaceAll(string(text), finished, edit)), 0o600))
-		}))
-		if _, err := m.recover(tableMargin, backup, nil); (err != nil) != refused || refused && !strings.Contains(err.Error(), "has served") {
-			t.Errorf("%+v: %v", c, err)
+			if _, err := m.recover(tableMargin, backup, nil); c.interrupted == strings.Contains(fmt.Sprint(err), "has served") || c.interrupted && err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func TestFileThatServedAnEarlierReleaseIsRefused(t *testing.T) {
+	m, backup := machineWithBackup(t)
+	m.useTable("0,62\n1,7\n")
+	info, err := os.Stat(strings.TrimPrefix(m.flags[1], "uid="))
+	m.must(err)
+	for set, refused := range map[string]bool{"s1": true, "s2": false} {
+		journal := fmt.Sprintf(`[{"time_ms":1,"cluster":"c","target_id":"bootstrap1","margin":5,"sets":[%q],"exports":[%d]}]`, set, info.ModTime().UnixNano())
+		copied := filepath.Join(t.TempDir(), "copy")
+		m.must(os.CopyFS(copied, os.DirFS(filepath.Dir(backup[0]))))
+		m.must(os.WriteFile(filepath.Join(copied, ".seqsvr-restores.json"), []byte(journal), 0o600))
+		m.lose(m.data)
+		m.lose(m.backups)
+		if _, err := m.recover(tableMargin, []string{copied}, nil); (err != nil) != refused || refused && !strings.Contains(err.Error(), "has served") {
+			t.Errorf("after a recovery of %s: %v", set, err)
 		}
+	}
+}
+
+// The first machine's data shows no use of the file's keys, but the Set has served on another machine since.
+func TestOwnDataDoesNotVouchForAFileAfterARecoveryElsewhere(t *testing.T) {
+	m, backup := machineWithBackup(t)
+	m.useTable("0,62\n1,7\n")
+	_, err := m.recover(tableMargin, backup, nil)
+	m.must(err)
+	other := newMachine(t, cluster.MemoryDir(t))
+	other.lose(other.data)
+	_, err = other.recover(tableMargin, backup, nil)
+	m.must(err)
+	if _, err := m.recover(tableMargin, backup, nil); !strings.Contains(fmt.Sprint(err), "may have been used since") {
+		t.Error(err)
 	}
 }
 
@@ -292,95 +325,39 @@ func TestRecoveryRefusesTheLastExportOfAnEarlierRecovery(t *testing.T) {
 	}
 }
 
-// A merge of another Set's backup sees all the backups that this one has ever made.
-func TestOpenSetIsSparedAfterAnySeriesOfRecoveries(t *testing.T) {
-	testenv.Slow(t)
-	for seed := range uint64(60) {
-		random, m := testenv.Rand(seed, 11), newMachine(t, cluster.MemoryDir(t))
-		var stored counters
-		var backups []string
-		for range 3 {
-			uid, reserved := random.IntN(len(stored)), terms.Seq(random.IntN(2)*10_000)
-			m.advance(uid, 5, reserved)
-			stored[uid] = m.holds[m.data][uid] - reserved
-			backups = append(backups, m.backUp(false))
-			if m.flags = nil; random.IntN(2) == 0 {
-				m.useTable(fmt.Sprintf("0,%d\n1,%d\n2,%d\n3,%d\n", stored[0], stored[1], stored[2], stored[3]))
-			}
-			out, err := m.recover(recovery.MarginFlag(1+random.IntN(2)*10_000_000), nil, nil)
-			if err != nil {
-				t.Fatalf("seed %d: %v\n%s", seed, err, out)
-			}
-			if !m.isSpared(backups) {
-				t.Fatalf("seed %d: a restore would advance the Set after %d recoveries", seed, len(backups))
-			}
-		}
-	}
-}
-
-func TestOpenSetIsAdvancedOnlyIfItsRecoveryHasMissedNumbers(t *testing.T) {
-	for missed, spared := range map[terms.Seq]bool{tableMargin: true, tableMargin + 1: false} {
+func TestNewBackupReplacesAnOldOneOnlyIfTheRecoveryHasCoveredIt(t *testing.T) {
+	for _, c := range []struct {
+		issued, reserved terms.Seq
+		replaced         bool
+	}{{tableMargin, 0, true}, {tableMargin + 1, 0, false}, {0, tableMargin, true}, {0, tableMargin + 1, false}} {
 		m := newMachine(t, cluster.MemoryDir(t))
 		m.advance(0, 60, 0)
 		old := m.backUp(false)
-		m.advance(0, missed, 0)
+		m.advance(0, c.issued, c.reserved)
 		unseen := m.backUp(false)
 		m.lose(m.data)
 		_, err := m.recover(tableMargin, []string{old}, nil)
 		m.must(err)
-		if m.isSpared([]string{unseen}) != spared {
-			t.Errorf("with %d missed numbers, spared is not %t", missed, spared)
+		if err := m.checkReplaces(unseen); (err == nil) != c.replaced {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }
 
-func TestOpenSetIsNotSparedIfItsRecoveryHasMissedAReservation(t *testing.T) {
-	for reserved, spared := range map[terms.Seq]bool{tableMargin: true, tableMargin + 1: false} {
-		m := newMachine(t, cluster.MemoryDir(t))
-		m.advance(0, 60, 0)
-		old := m.backUp(false)
-		m.advance(0, 0, reserved)
-		unseen := m.backUp(false)
-		m.lose(m.data)
-		_, err := m.recover(tableMargin, []string{old}, nil)
-		m.must(err)
-		if m.isSpared([]string{unseen}) != spared {
-			t.Errorf("with %d reserved numbers, spared is not %t", reserved, spared)
-		}
-	}
-}
-
-func TestOpenSetIsSparedAfterItHasReleasedAReservation(t *testing.T) {
+func TestNewBackupReplacesAnOldOneWithAReleasedReservation(t *testing.T) {
 	m := newMachine(t, cluster.MemoryDir(t))
 	m.advance(0, 60, 10_000)
 	backup := m.backUp(false)
 	m.holds[m.data] = counters{60}
 	m.advance(0, 1, 0)
-	if !m.isSpared([]string{backup}) {
-		t.Error("a restore with a small margin would advance the Set")
-	}
+	m.must(m.checkReplaces(backup))
 }
 
-// isSpared reports whether a merge with a small margin would leave this machine's Set as it is, if the backups lay
-// next to the named one.
-func (m *machine) isSpared(backups []string) bool {
-	ctx, survey := context.Background(), &recovery.Survey{Notes: io.Discard}
-	defer survey.Close()
-	m.must(survey.AddNamed(ctx, backups))
-	live, err := recovery.ReadNamed(ctx, m.backUp(false), io.Discard)
+// checkReplaces says whether seqctl backup would write over an old file.
+func (m *machine) checkReplaces(old string) error {
+	live, err := recovery.ReadNamed(context.Background(), m.backUp(false), io.Discard)
 	m.must(err)
-	open := recovery.TargetSet{Name: "s1", Ranges: live.Ranges()}
-	plan, err := recovery.Prepare(ctx, survey, recovery.Request{
-		Cluster: "c", ClusterID: live.ID(), Spaces: live.Meta.Spaces(), Margin: 100,
-		Sets: []recovery.TargetSet{open},
-	}, "")
-	m.must(err)
-	for _, c := range plan.Load {
-		c.Origin = recovery.Nearby
-	}
-	spared, err := plan.Spares(ctx, open, func() (*recovery.Copy, error) { return live, nil })
-	m.must(err)
-	return spared
+	return live.CheckReplaces(context.Background(), old)
 }
 
 func TestRecoveryRefusesAFileForDataThatCannotTakeIt(t *testing.T) {
@@ -440,12 +417,16 @@ func TestNoStoredNumberRepeatsInAnySeriesOfDisasters(t *testing.T) {
 				}
 				m.useTable(rows.String())
 			}
-			// The journal in backup_dir tells an old backup of the recoveries that it lacks.
-			from := backups[random.IntN(len(backups))]
+			// The results in backup_dir have the recoveries that an old backup lacks.
+			from, exact := backups[random.IntN(len(backups))], stored
+			results, _ := filepath.Glob(filepath.Join(m.backups, "*"))
+			for _, path := range append(results, from) {
+				exact = m.aboveRanges(exact, path)
+			}
 			out, err := m.recover(tableMargin, []string{from}, nil)
 			now := m.holds[m.data]
 			repeats := slices.ContainsFunc([]int{0, 1, 2, 3}, func(uid int) bool { return now[uid] < stored[uid] })
-			if err != nil || repeats || (withFile && now != m.aboveRanges(stored, from)) {
+			if err != nil || repeats || (withFile && now != exact) {
 				t.Fatalf("seed %d, disaster %d, file %t: %v after %v: %v\n%s", seed, disaster, withFile, now, stored, err, out)
 			}
 		}

@@ -22,20 +22,11 @@ func (n *network) wipe(node *process) {
 	n.run("rm -rf 10.0.0.1/lib/data 10.0.0.1/shm/*")
 }
 
-// falsifyJournal recovers from saved/b, loses that cluster, and overwrites the margin in the journal. It returns
-// the last number of uid 7, and a function that repairs the journal as a refused command advises.
-func (n *network) falsifyJournal() (last int64, repair func(refused string)) {
-	n.save("saved/b", lostSet(), 0)
-	margin := n.find(n.run(recoverFirst("--backup saved/b")), `grew by more than (\d+)`)
-	node := n.serve("")
-	last = n.expectAbove(issued, 1)
-	n.wipe(node)
-	const setMargin = `sed -i 's/"margin":[0-9]*/"margin":%v/' %s`
-	n.run(fmt.Sprintf(setMargin, terms.MaxSeq, "saved/.seqsvr-restores.json"))
-	return last, func(refused string) {
-		path := n.advice(refused, `the margin that its restore printed, in .*?(\S*saved/\S+)`)
-		n.run(fmt.Sprintf(setMargin, margin, path))
-	}
+// earlierMargin is what an earlier release has added in a recovery from saved/b, which only its journal has recorded.
+const earlierMargin = 9_000_000
+
+func (n *network) writeJournal(path string, margin terms.Seq) {
+	n.run(fmt.Sprintf(`echo '[{"time_ms":%d,"cluster":%q,"margin":%d}]' > %s`, time.Now().UnixMilli(), lostSet().Genesis.Cluster, margin, path))
 }
 
 func TestAdviceOfRestore(t *testing.T) {
@@ -85,15 +76,6 @@ func TestAdviceOfRestore(t *testing.T) {
 			n.run(restore+"saved/b", "or import its value", "make a new backup now")
 			n.run(fmt.Sprintf("echo 7,%d | %s import -; %[2]s backup saved/new", 2*issued, ctlAt(1)))
 			n.expectNext(2*issued + 1)
-		},
-		"NoTemporaryDirectory": func(n *network) {
-			n.serve("")
-			n.startSet(2)
-			n.run(ctlAt(1) + "set move --from s1 --to s2 --range 0-10 --yes;" + ctlAt(1) + "backup chat.seqbackup")
-			last := n.expectAbove(0, 1)
-			n.advice("TMPDIR=missing "+restore+"--merge chat.seqbackup.s2", "set TMPDIR to a writable directory")
-			n.run("mkdir tmp; TMPDIR=tmp " + restore + "--merge chat.seqbackup.s2")
-			n.expectAbove(last, 1)
 		},
 	})
 }
@@ -150,24 +132,21 @@ func TestAdviceOfRecover(t *testing.T) {
 	}
 	eachIsolated(t, map[string]func(*network){
 		"WrongMarginInTheJournal": func(n *network) {
-			last, repair := n.falsifyJournal()
-			repair(line("--backup saved/b"))
+			n.save("saved/b", lostSet(), 0)
+			n.writeJournal("saved/.seqsvr-restores.json", terms.MaxSeq)
+			n.writeJournal(n.advice(line("--backup saved/b"), `the margin that its restore printed, in (\S+)`), earlierMargin)
 			n.runWithoutLowMargin(line("--backup saved/b"))
 			n.serve("")
-			n.expectAbove(last, 1)
+			n.expectAbove(issued+earlierMargin, 1)
 		},
 		"DamagedJournal": func(n *network) {
 			n.save("saved/b", lostSet(), 0)
-			n.run(line("--backup saved/b --margin 9000000"))
-			node := n.serve("")
-			last := n.expectAbove(issued, 1)
-			n.wipe(node)
-			n.run("truncate -s 5 saved/.seqsvr-restores.json")
+			n.run("echo '[{' > saved/.seqsvr-restores.json")
 			n.run("mv " + n.advice(line("--backup saved/b"), `journal (\S+):.*move it aside`) + " aside")
 			n.run(line("--backup saved/b"))
-			n.run(line("--margin 9000000"))
+			n.run(line(fmt.Sprint("--margin ", earlierMargin)))
 			n.serve("")
-			n.expectAbove(last, 1)
+			n.expectAbove(issued+earlierMargin, 1)
 		},
 		"UnknownAge": func(n *network) {
 			set := lostSet()

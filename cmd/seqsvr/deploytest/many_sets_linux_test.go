@@ -117,7 +117,7 @@ func TestFiftySetsAreOperatedLikeOne(t *testing.T) {
 		n.runBriefly("user add app --role allocate --env app.env", 10)
 		n.run("mkdir whole")
 		n.runBriefly("backup whole/all", manySets)
-		n.runBriefly("verify whole", manySets+12, "50 copies of 50 Sets")
+		n.runBriefly("verify whole", manySets+12, "good: set s50")
 
 		n.expectAnswersOrBlame(17)
 		n.expectAnswersOrBlame(1)

@@ -59,8 +59,7 @@ func TestFilesReportedAsWrittenSurviveAPowerCut(t *testing.T) {
 		node.kill()
 		survives("scheduled/")
 
-		awaitReady(n.start(on("10.0.0.2", "seqsvr run --data /var/lib/second")))
-		n.run(on("10.0.0.2", "seqctl restore disk/chat.seqbackup --margin 100000 --merge --yes"))
-		survives(".seqsvr-restores.json")
+		n.run(on("10.0.0.2", "seqsvr recover --data /var/lib/second --node n2 --backup disk/chat.seqbackup --margin 100000 --yes --no-start"))
+		survives("s1-n2-")
 	})
 }

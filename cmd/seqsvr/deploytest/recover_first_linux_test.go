@@ -61,7 +61,7 @@ func TestFirstSetFindsTheOthersThroughTheirBackups(t *testing.T) {
 	})
 }
 
-// The ranges end as the backup has them, and the first Set's journal knows nothing of the other's recovery.
+// The ranges end as the backup has them, and the first Set's backups know nothing of the other's recovery.
 func TestFirstSetKeepsAMarginThatItsKeysGainedInAnotherSet(t *testing.T) {
 	isolated(t, func(n *network) {
 		first := n.start(plain(1, "n1", ""))

@@ -240,7 +240,7 @@ func TestRecoveredDirectoryDoesNotTakeBackTheKeysOfAnUnknownSet(t *testing.T) {
 		n.run(ctlAt(2) + "backup chat.seqbackup.s2 --set s2")
 		first.kill()
 		second.kill()
-		n.run("rm -r 10.0.0.[12]/lib/data; mkdir saved; mv chat.seqbackup.* .seqsvr-restores.json saved")
+		n.run("rm -r 10.0.0.[12]/lib/data; mkdir saved; mv *.seqbackup* saved")
 		// Both Sets are lost, and the first one's backup predates the migration.
 		n.run(recoverLine(first, "--backup saved "+n.advice(recoverLine(first, "--backup saved"), `pass (--exclude s2)`)))
 		awaitReady(first.start())

@@ -49,14 +49,10 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Advancer, f
 		if c.Space.Kind == terms.KindName && c.Key.Hash() == [16]byte{} {
 			return nil // No name has this hash. Releases up to 0.6.0 let a caller advance it.
 		}
-		target, set, err := locate(to.Cl.Routes(), c)
-		if r.plan.Drops(c.Space.Name) || err != nil && c.Space.Dropped {
+		if c.Space.Dropped || slices.Contains(r.Dropped, c.Space.Name) {
 			return nil
 		}
-		foreign := err != nil && !r.plan.Owns(file) // This cluster need not have another's keys.
-		if foreign || r.spared[set] && !slices.Contains(r.Spaces, c.Space.Name) {
-			return nil
-		}
+		target, err := locate(r.spaces, c)
 		if err != nil {
 			return fmt.Errorf("key %v of space %s: %w", c.Key, c.Space.Name, err)
 		}
@@ -69,19 +65,15 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Advancer, f
 	return err
 }
 
-// The locate function maps a counter in the backup to a key and a Set in this cluster.
-func locate(table *client.Table, c backup.Counter) (t client.Target, set string, err error) {
-	key, err := recovery.Locate(table.Spaces, c)
-	if err != nil {
-		return t, "", err
-	}
+// The locate function maps a counter in the backup to a key in this cluster.
+func locate(spaces []terms.Space, c backup.Counter) (t client.Target, err error) {
 	if c.Space.Kind == terms.KindName {
 		t.Key, t.Hash = client.Name(c.Space.Name, ""), c.Key.Hash()
 	} else {
 		t.Key = client.In(c.Space.Name, strconv.FormatUint(c.Key.UID(), 10))
 	}
-	route, err := table.Lookup(key)
-	return t, route.Set, err
+	_, err = recovery.Locate(spaces, c)
+	return t, err
 }
 
 // The replay function returns requests that rebuild a counter step by step, preserving which

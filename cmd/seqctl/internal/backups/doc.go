@@ -1,3 +1,3 @@
-// Package backups implements seqctl's commands backup, verify, restore and reopen. The last two add a safety
+// Package backups implements seqctl's commands backup, verify, restore and reopen. The last two add the restore
 // margin to counters, so that numbers missing from stale data are not issued again.
 package backups

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -30,32 +31,17 @@ type restoreJSON struct {
 	Dropped []string `json:"dropped,omitempty"`
 }
 
-// restoring merges backups into a cluster that serves.
+// restoring imports the counters of backups into a cluster that serves.
 type restoring struct {
 	*app.App
 	margin     recovery.MarginFlag
 	yes, merge bool
-	sets       []answers.Set
 	exclude    recovery.Exclusions
-	plan       *recovery.Plan
-	// spared has the Sets whose counters the restore leaves alone, and changed names those that it changes.
-	spared  map[string]bool
-	changed []string
-	// toDrop has the cluster's live spaces that the plan drops.
-	toDrop []terms.Space
-	// files are the plan's backups, without those that concern only spared Sets.
+	// files are the backups, newest first, and made is the time of the oldest.
 	files []*recovery.Copy
-	// made is the time of the oldest backup file. untouched is the initial counter value for keys
-	// that are not in the backup.
-	made      time.Time
-	untouched terms.Seq
-	assumed   recovery.RateAssumption
-	clusterID string
-	journal   recovery.Journal
-	// earlier lists previous restores that are newer than the backup files. carried is the sum of
-	// their safety margins, which this restore must add as well.
-	earlier []recovery.JournalEntry
-	carried int64
+	made  time.Time
+	// spaces has the cluster's spaces, followed by those to add.
+	spaces []terms.Space
 	restoreJSON
 }
 
@@ -71,16 +57,12 @@ Each key advances to its highest number in the backup plus the restore margin, w
 covers numbers issued since. Counters never decrease, so the command can be repeated.
 The cluster keeps its users. Take a new backup afterwards.
 
-FILE can be a folder, or the s3:// URL of a backup or folder. The command prints its plan.
-No counter ends below a backup that lies next to a given one (*.seqbackup*): if it is
-ahead, it is restored too. The command refuses while one that may be newer is unreadable,
-unless --exclude names it. If a folder has the backups of several clusters, name a file.
+FILE can be a folder, or the s3:// URL of a backup or folder. Newer backups of the same Set that
+lie next to a given one (*.seqbackup*) are imported too. The command refuses while one of those is
+unreadable, unless --exclude names it. If a folder has the backups of several clusters, name a file.
 
-Each restore is recorded in .seqsvr-restores.json next to the backup, so that place must
-be writable. Copy the file along with the backup.
-
-Missing spaces are added, and a space that the backup has dropped stays dropped. The command
-refuses to drop a space that has keys, or that is live in a later backup.
+Missing spaces are added, and no space is dropped. The command refuses if a Redis database
+would count in other spaces than in the backup.
 
 The default margin is 2,000,000 plus, for each second of the backup's age, ten times the
 peak rate of the busiest key (at least 10,000). A key that grew by more repeats numbers.`,
@@ -91,7 +73,7 @@ peak rate of the busiest key (at least 10,000). A key that grew by more repeats 
 		RunE: r.run,
 	}
 	c.Flags().Var(&r.margin, "margin", "restore margin: the amount added to every counter in the backup")
-	c.Flags().StringArrayVar((*[]string)(&r.exclude), "exclude", nil, "leave out the nearby backup, the directory, or the Set without a backup, of this `NAME`; can be repeated")
+	c.Flags().StringArrayVar((*[]string)(&r.exclude), "exclude", nil, "leave out the nearby backup or the directory of this `NAME`; can be repeated")
 	c.Flags().BoolVar(&r.merge, "merge", false, "confirm that only the keys in the backup advance; required")
 	app.YesFlag(c, &r.yes)
 	return c
@@ -104,37 +86,36 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	if err := survey.AddNamed(ctx, paths); err != nil {
 		return err
 	}
-	if err := r.inspectSets(ctx); err != nil {
+	sets, err := r.inspectSets(ctx)
+	if err != nil {
 		return err
 	}
 	table, err := r.Routes(ctx)
 	if err != nil {
 		return err
 	}
-	r.clusterID = table.ClusterID
-	if err := r.makePlan(ctx, survey, table); err != nil {
+	survey.WarnOfUnmatched()
+	if r.files, err = survey.ReadForImport(ctx, os.TempDir()); err != nil {
+		return err
+	}
+	if err := r.matchSpaces(table.Spaces); err != nil {
 		return err
 	}
 	if err := r.checkDatabases(ctx, table); err != nil {
 		return err
 	}
-	if err := r.setMargin(survey.Journals); err != nil {
+	if err := r.setMargin(sets); err != nil {
 		return err
 	}
-	r.findDrops(table)
-	r.noteExactSpaces()
-	r.assumed.Announce(r.Err, "the backup of "+r.made.Format(time.RFC3339))
-	r.announceEarlier()
-	if err := r.Confirm(c, r.yes, r.confirmationText()); err != nil {
+	what := fmt.Sprintf("advance %d counters to their values in the backup of %s, plus %d; the skipped numbers are declared as a gap",
+		r.Keys, r.made.Format(time.RFC3339), r.Margin)
+	if err := r.Confirm(c, r.yes, what); err != nil {
 		return err
 	}
-	if err := r.checkStillUnused(ctx); err != nil {
-		return err
+	if err = r.addSpaces(ctx, r.spaces[len(table.Spaces):]); err == nil {
+		err = r.advanceAll(ctx)
 	}
-	if err := r.journal.CheckWritable(); err != nil {
-		return err
-	}
-	if err := r.load(ctx, r.plan.Spaces[len(table.Spaces):]); err != nil {
+	if err != nil {
 		if ctx.Err() != nil {
 			err = errors.New("interrupted")
 		}
@@ -149,65 +130,45 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	return nil
 }
 
-func (r *restoring) add(c *recovery.Copy) {
-	r.files, r.Keys = append(r.files, c), r.Keys+c.Keys
-	r.Checksum = strings.TrimPrefix(r.Checksum+","+c.Checksum, ",")
-	r.untouched = max(r.untouched, c.Untouched)
-	if r.made.IsZero() || !c.Made.IsZero() && c.Made.Before(r.made) {
-		r.made = c.Made
+// setMargin lists the files, and announces the margin that covers the oldest of them.
+func (r *restoring) setMargin(sets []answers.Set) error {
+	peak := peakRate(sets)
+	var checksums []string
+	for _, c := range r.files {
+		if err := c.CheckWasOpen(); err != nil && r.margin == 0 {
+			return err
+		}
+		fmt.Fprintf(r.Err, "restoring %s: Set %s of %s, as of %s\n", c.Name, c.Set, c.Whose(), c.Made.Format(time.RFC3339))
+		r.Keys, checksums, peak = r.Keys+c.Keys, append(checksums, c.Checksum), max(peak, c.PeakRate())
+		if !c.Made.IsZero() {
+			r.made = c.Made
+		}
 	}
-}
-
-func (r *restoring) load(ctx context.Context, spaces []terms.Space) error {
-	if err := r.dropSpaces(ctx); err != nil {
-		return err
-	}
-	if err := r.addSpaces(ctx, spaces); err != nil {
-		return err
-	}
-	if err := r.advanceAll(ctx); err != nil {
-		return err
-	}
-	return r.record()
-}
-
-// setMargin changes nothing in the cluster.
-func (r *restoring) setMargin(journals []string) error {
-	age, err := recovery.AgeOf(r.made, latestClock(r.sets))
+	age, err := recovery.AgeOf(r.made, latestClock(sets))
 	if err != nil && r.margin == 0 {
 		return err
 	}
-	peak := peakRate(r.sets)
-	for i := range r.files {
-		peak = max(peak, r.files[i].PeakRate())
-	}
-	r.assumed = recovery.MarginEstimate(peak, age).Override(r.margin)
-	r.Margin = r.assumed.Margin + int64(r.untouched)
-	return r.carryEarlier(journals)
+	assumed := recovery.MarginEstimate(peak, age).Override(r.margin)
+	assumed.Announce(r.Err, "the backup of "+r.made.Format(time.RFC3339))
+	r.Margin, r.Checksum = assumed.Margin, strings.Join(checksums, ",")
+	return nil
 }
 
 // inspectSets refuses whatever looks like an attempt to repair a loss. Keys that were first used after the backup
 // would repeat their numbers.
-func (r *restoring) inspectSets(ctx context.Context) (err error) {
-	if r.sets, err = operations.UpgradedSets(ctx, r.App); err != nil {
-		return err
+func (r *restoring) inspectSets(ctx context.Context) ([]answers.Set, error) {
+	sets, err := operations.UpgradedSets(ctx, r.App)
+	if err != nil {
+		return nil, err
 	}
-	if i := slices.IndexFunc(r.sets, func(s answers.Set) bool { return s.Closed != "" }); i >= 0 {
-		return fmt.Errorf("set %s is closed, and a restore cannot open it: nothing was changed: %s", r.sets[i].Name, status.RecoverRemedy)
+	if i := slices.IndexFunc(sets, func(s answers.Set) bool { return s.Closed != "" }); i >= 0 {
+		return nil, fmt.Errorf("set %s is closed, and a restore cannot open it: nothing was changed: %s", sets[i].Name, status.RecoverRemedy)
 	}
 	if !r.merge {
-		return fmt.Errorf("a restore advances only the keys in the backup: nothing was changed: pass --merge if that is "+
+		return nil, fmt.Errorf("a restore advances only the keys in the backup: nothing was changed: pass --merge if that is "+
 			"what you want; if the cluster has lost data, %s", status.RecoverRemedy)
 	}
-	return nil
-}
-
-func (r *restoring) confirmationText() string {
-	text := fmt.Sprintf("advance %d counters to their values in the backup of %s, plus %d; the skipped numbers are declared as a gap", r.Keys, r.made.Format(time.RFC3339), r.Margin)
-	for _, space := range r.toDrop {
-		text += "; space " + space.Name + " is dropped for good"
-	}
-	return text
+	return sets, nil
 }
 
 func latestClock(sets []answers.Set) time.Time {
