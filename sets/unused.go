@@ -13,39 +13,32 @@ import (
 // The stores enforce these rules in storesvr/state. The first Set and seqctl use this file to explain them
 // before any key moves.
 
-// UnusedStart says where the unused keys of a Set start, as state.Meta does.
+// UnusedStart says where the unused keys of one space start in a Set, as state.Meta does.
 type UnusedStart struct {
+	// Untouched is that value, unless the space is exempt.
 	Untouched terms.Seq
-	Exempt    []terms.SpaceID
+	Exempt    bool
 }
 
-// UnusedStartOf returns the UnusedStart that the fields of a reply describe.
-func UnusedStartOf(untouched uint64, exempt []uint32) UnusedStart {
-	s := UnusedStart{Untouched: terms.Seq(untouched)}
-	for _, space := range exempt {
-		s.Exempt = append(s.Exempt, terms.SpaceID(space))
-	}
-	return s
+// UnusedStartOf returns the UnusedStart of a space that the fields of a reply describe.
+func UnusedStartOf(space terms.SpaceID, untouched uint64, exempt []uint32) UnusedStart {
+	return UnusedStart{Untouched: terms.Seq(untouched), Exempt: slices.Contains(exempt, uint32(space))}
 }
 
-// In returns the counter value at which a new key of a space starts.
-func (s UnusedStart) In(space terms.SpaceID) terms.Seq {
-	if slices.Contains(s.Exempt, space) {
+// Value returns the counter value at which a new key starts.
+func (s UnusedStart) Value() terms.Seq {
+	if s.Exempt {
 		return 0
 	}
 	return s.Untouched
 }
 
-// After returns a Set's UnusedStart once it has received any keys from a source.
+// After returns a Set's UnusedStart once it has received keys of the space from a source.
 func (s UnusedStart) After(source UnusedStart) UnusedStart {
-	if s.Untouched == 0 && len(source.Exempt) > 0 {
-		s.Exempt = source.Exempt
-	}
-	s.Untouched = max(s.Untouched, source.Untouched)
-	return s
+	return UnusedStart{Untouched: max(s.Untouched, source.Untouched), Exempt: s.Exempt || s.Untouched == 0 && source.Exempt}
 }
 
-// UnusedMove is a migration between two named Sets.
+// UnusedMove is a migration of one space's keys between two named Sets.
 type UnusedMove struct {
 	From, To       string
 	Source, Target UnusedStart
@@ -54,12 +47,12 @@ type UnusedMove struct {
 // Check explains what the migration does to a space that one of its Sets has recovered from a file of counters,
 // and the other with a margin. It returns "" for any other space.
 func (m UnusedMove) Check(space terms.Space) (problem string, refused bool) {
-	switch source, target := m.Source.In(space.ID), m.Target.In(space.ID); {
-	case source > 0 && slices.Contains(m.Target.Exempt, space.ID):
+	switch source, target := m.Source.Value(), m.Target.Value(); {
+	case source > 0 && m.Target.Exempt:
 		return fmt.Sprintf("set %q cannot take keys of space %s from set %q, whose unused keys start above %d: "+
 			"they would start at 1, and could repeat numbers: leave them where they are, or move them to a Set "+
 			"that has no keys from a recovery with --counters", m.To, space.Name, m.From, source), true
-	case target > 0 && slices.Contains(m.Source.Exempt, space.ID):
+	case target > 0 && m.Source.Exempt:
 		return fmt.Sprintf("new keys of space %s start at 1 in set %q, but above %d once their range is in set %q, "+
 			"which has a restore margin", space.Name, m.From, target, m.To), false
 	}

@@ -325,7 +325,7 @@ func (c *Cluster) issuedBeyond(set *simSet) (most terms.Seq) {
 	last := c.lastSeen()
 	compare := func(st *state.State) {
 		for k, n := range last {
-			knows := st.Meta.Untouched
+			knows := st.Meta.UntouchedUnlessExempt(k.Space)
 			if rec, ok := st.Keys.Get(k); ok {
 				rec, _ = st.Granted(k, rec, nil)
 				knows = st.Meta.MostIssued(rec)

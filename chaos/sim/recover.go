@@ -112,7 +112,7 @@ func (c *Cluster) recoverOnWith(id string, reconcile func(*state.Meta) *state.Me
 	for k, last := range c.monitor.last() {
 		most, ok := known[k]
 		if !ok {
-			most = summary.Untouched
+			most = summary.Meta.UntouchedUnlessExempt(k.Space)
 		}
 		if last > most {
 			margin = max(margin, last-most+1)

@@ -29,8 +29,9 @@ type chunkCopy struct {
 	part    sets.Part
 	r       sets.Range
 	records []state.KeyedRecord
-	// unused says where a new key's counter starts in the source Set.
+	// unused says where a new key's counter starts in the source Set, and exempt lists all its exempt spaces.
 	unused   sets.UnusedStart
+	exempt   []terms.SpaceID
 	imported bool
 	// requestsFrom is the position at which copying the source Set's recent request IDs resumes.
 	requestsFrom uint64
@@ -58,7 +59,10 @@ func (v *mover) copySlice(left sets.Range, most int) (*chunkCopy, error) {
 		if codec.Digest(records) != rep.Checksum || len(records) != int(rep.Count) {
 			return nil, fmt.Errorf("a page of range %s from set %q was damaged on its way", left, v.from)
 		}
-		s.records, s.unused = append(s.records, records...), unusedKeysOf(rep)
+		s.records, s.unused, s.exempt = append(s.records, records...), sets.UnusedStartOf(left.Space, rep.Untouched, rep.ExemptSpaces), nil
+		for _, space := range rep.ExemptSpaces {
+			s.exempt = append(s.exempt, terms.SpaceID(space))
+		}
 		if !rep.Done && len(s.records) >= most {
 			last, err := status.Key(rep.Last)
 			s.r.Last = last.Position()
@@ -91,7 +95,7 @@ func (v *mover) importAll(throttle *admission.Throttle, s *chunkCopy, records []
 	send := func(chunk []state.KeyedRecord) error {
 		return v.command(v.to, state.Import{
 			Move: v.id, Part: s.part, Range: s.r, From: v.from, Records: chunk,
-			Untouched: s.unused.Untouched, Exempt: s.unused.Exempt,
+			Untouched: s.unused.Untouched, Exempt: s.exempt,
 		})
 	}
 	if open && len(records) == 0 {
@@ -154,7 +158,7 @@ func (v *mover) syncAndCompare(s *chunkCopy) error {
 		return err
 	}
 	advanced := now.unused.Untouched > s.unused.Untouched // An exemption begins or ends only together with that.
-	s.unused = now.unused
+	s.unused, s.exempt = now.unused, now.exempt
 	// Without records, the comparison could not tell that the target has lost the chunk with its data.
 	announce := advanced || len(now.records) == 0
 	// Callers wait for the frozen keys, so these records take a throttle that never shrinks.
@@ -172,9 +176,9 @@ func (v *mover) syncAndCompare(s *chunkCopy) error {
 		}
 		keys += uint64(rep.Count)
 		checksum += rep.Checksum // the digest of the range is the sum of its pages' digests
-		begins = unusedKeysOf(rep).In(s.r.Space)
+		begins = sets.UnusedStartOf(s.r.Space, rep.Untouched, rep.ExemptSpaces).Value()
 	}
-	if inSource := now.unused.In(s.r.Space); begins < inSource {
+	if inSource := now.unused.Value(); begins < inSource {
 		return fmt.Errorf("range %s: unused keys would start above %d in the target, but start above %d in the source: nothing was moved", s.r, begins, inSource)
 	}
 	s.keys, s.checksum = uint64(len(now.records)), codec.Digest(now.records)

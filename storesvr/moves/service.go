@@ -221,8 +221,7 @@ func (svc *Service) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*
 			partState(&st.Meta, sets.MoveID(q.Move), rep)
 			if q.Move == 0 {
 				rep.Unserved, rep.Closed = len(st.Meta.Sessions) == 0, st.Meta.Closed != ""
-				rep.UnusedKeys = &seqpb.UnusedKeys{}
-				rep.UnusedKeys.Untouched, rep.UnusedKeys.ExemptSpaces = reportUnusedKeys(&st.Meta)
+				rep.UnusedKeys = reportUnusedKeys(&st.Meta)
 			}
 		}); err != nil {
 			return nil, err
@@ -354,7 +353,7 @@ func (svc *Service) export(ctx context.Context, r sets.Range, after terms.Key, l
 		page.Done, page.Next = false, out[len(out)-1].Key
 	}
 	rep := &seqpb.ExportReply{Count: uint32(len(out)), Done: page.Done}
-	rep.Untouched, rep.ExemptSpaces = reportUnusedKeys(&page.Meta)
+	rep.Untouched, rep.ExemptSpaces = uint64(page.Meta.UntouchedUnlessExempt(r.Space)), exemptSpaces(&page.Meta)
 	if !page.Done {
 		rep.Last = status.KeyRef(page.Next)
 	}

@@ -46,8 +46,7 @@ func (svc *Service) Start(ctx context.Context, q *seqpb.SetMoveRequest) (*seqpb.
 		return nil, err
 	}
 	// A dry run only warns, because seqctl set balance counts keys with dry runs to any target.
-	unused := sets.UnusedMove{From: q.From, To: q.To, Source: unusedKeysOf(from.UnusedKeys), Target: unusedKeysOf(to.UnusedKeys)}
-	warning, refused := checkUnusedKeys(unused, plan, spaces)
+	warning, refused := checkUnusedKeys(q, from.UnusedKeys, to.UnusedKeys, plan, spaces)
 	if refused && !q.DryRun {
 		return nil, status.Invalidf("%s", warning)
 	}
@@ -61,12 +60,16 @@ func (svc *Service) Start(ctx context.Context, q *seqpb.SetMoveRequest) (*seqpb.
 		}
 	}
 	if q.DryRun {
+		var space terms.SpaceID // seqctl set balance tries one space at a time.
+		if len(plan) > 0 {
+			space = plan[0].Space
+		}
 		return &seqpb.MoveStatus{
 			From: q.From, To: q.To, Ranges: sets.Texts(plan, spaces), State: "prepare", KeysTotal: total, Warning: warning,
 			Parts: uint32((total + uint64(svc.cfg.PartKeys) - 1) / uint64(svc.cfg.PartKeys)),
 
-			SourceUntouched: from.UnusedKeys.GetUntouched(), SourceExemptSpaces: from.UnusedKeys.GetExemptSpaces(),
-			TargetUntouched: to.UnusedKeys.GetUntouched(), TargetExemptSpaces: to.UnusedKeys.GetExemptSpaces(),
+			SourceUntouched: uint64(unusedStartIn(space, from.UnusedKeys).Untouched), SourceExemptSpaces: from.UnusedKeys.GetExemptSpaces(),
+			TargetUntouched: uint64(unusedStartIn(space, to.UnusedKeys).Untouched), TargetExemptSpaces: to.UnusedKeys.GetExemptSpaces(),
 		}, nil
 	}
 	rep, err := svc.leader.Decree(ctx, state.StartMove{From: q.From, To: q.To, Ranges: ranges, NowMS: time.Now().UnixMilli()})

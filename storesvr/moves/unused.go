@@ -4,34 +4,42 @@ import (
 	"cmp"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// unusedKeysReply is a reply that describes the unused keys of the answering Set.
-type unusedKeysReply interface {
-	GetUntouched() uint64
-	GetExemptSpaces() []uint32
-}
-
-func unusedKeysOf(rep unusedKeysReply) sets.UnusedStart {
-	return sets.UnusedStartOf(rep.GetUntouched(), rep.GetExemptSpaces())
-}
-
-// reportUnusedKeys returns the fields of an unusedKeysReply.
-func reportUnusedKeys(m *state.Meta) (untouched uint64, exempt []uint32) {
-	for _, space := range m.Recovery.Exempt {
-		exempt = append(exempt, uint32(space))
+// reportUnusedKeys describes where the unused keys of a Set start.
+func reportUnusedKeys(m *state.Meta) *seqpb.UnusedKeys {
+	rep := &seqpb.UnusedKeys{Untouched: uint64(m.Untouched), ExemptSpaces: exemptSpaces(m), UntouchedBySpace: map[uint32]uint64{}}
+	for _, space := range m.Spaces() {
+		rep.UntouchedBySpace[uint32(space.ID)] = uint64(m.UntouchedUnlessExempt(space.ID))
 	}
-	return uint64(m.Untouched), exempt
+	return rep
+}
+
+func exemptSpaces(m *state.Meta) (ids []uint32) {
+	for _, space := range m.Recovery.Exempt {
+		ids = append(ids, uint32(space))
+	}
+	return ids
+}
+
+func unusedStartIn(space terms.SpaceID, rep *seqpb.UnusedKeys) sets.UnusedStart {
+	untouched, listed := rep.GetUntouchedBySpace()[uint32(space)]
+	if !listed {
+		untouched = rep.GetUntouched()
+	}
+	return sets.UnusedStartOf(space, untouched, rep.GetExemptSpaces())
 }
 
 // checkUnusedKeys checks each space of a migration. A refusal takes precedence over a warning.
-func checkUnusedKeys(move sets.UnusedMove, plan []sets.Range, spaces []terms.Space) (warning string, refused bool) {
+func checkUnusedKeys(q *seqpb.SetMoveRequest, from, to *seqpb.UnusedKeys, plan []sets.Range, spaces []terms.Space) (warning string, refused bool) {
 	for _, space := range spaces {
 		if !sets.OverlapAny(plan, sets.Whole(space)) {
 			continue
 		}
+		move := sets.UnusedMove{From: q.From, To: q.To, Source: unusedStartIn(space.ID, from), Target: unusedStartIn(space.ID, to)}
 		problem, refused := move.Check(space)
 		if refused {
 			return problem, true

@@ -55,7 +55,7 @@ func (p *Plan) carryMargins() {
 		p.floor = max(p.floor, untouched)
 	}
 
-	lacks := func(c *Copy) terms.Seq { return carried - min(carried, c.Untouched) }
+	lacks := func(c *Copy) terms.Seq { return carried - min(carried, c.Meta.UntouchedEverywhere()) }
 	for _, c := range p.Load {
 		if c.ID() == p.Base.ID() {
 			c.Missed += lacks(c)

@@ -114,7 +114,8 @@ func (c *Copy) each(ctx context.Context, visit func(backup.Counter) error) error
 func (c *cursor) mostAfterMissed() terms.Seq {
 	most := c.at.most
 	if c.Missed > 0 {
-		waived := c.Untouched - c.Meta.UntouchedIn(c.ownID[c.at.key.Space])
+		space := c.ownID[c.at.key.Space]
+		waived := c.Meta.UntouchedUnlessExempt(space) - c.Meta.UntouchedIn(space)
 		most = min(most+waived, terms.MaxSeq)
 	}
 	return c.withMissed(most)

@@ -74,6 +74,7 @@ func (m *merger) Head() (uint64, *state.Meta) { return m.applied, m.Meta }
 func (m *merger) mergeMeta(settings *state.Meta, all []*Copy) {
 	meta := settings.Clone()
 	m.Meta = &meta
+	meta.Recovery.Inherited = nil // All spaces get the highest start of any copy.
 	highest := 0
 	for i, c := range all {
 		if c.Untouched > all[highest].Untouched {
@@ -203,7 +204,7 @@ func (m *merger) maximum(key terms.Key) (n counter, ok bool) {
 			c.Excess = max(c.Excess, c.at.most-min(c.at.most, leader.at.most))
 		case c.Untouched+c.Missed > n.most && c.owns(key):
 			// In this copy's history, the key may have been used after the backup.
-			n.most = c.withMissed(c.Untouched)
+			n.most = max(n.most, c.withMissed(c.Meta.UntouchedUnlessExempt(c.ownID[key.Space])))
 		}
 	}
 	return n, true

@@ -17,7 +17,7 @@ func Check(s *State) error {
 	if m.Genesis.Sections != uint32(len(m.Sections)) {
 		return fmt.Errorf("state: %d sections kept, %d at bootstrap", len(m.Sections), m.Genesis.Sections)
 	}
-	if m.Untouched < m.Margins || m.Untouched > terms.MaxSeq || m.LeaseMax < m.Lease {
+	if everywhere := m.UntouchedEverywhere(); everywhere < m.Margins || everywhere > m.Untouched || m.Untouched > terms.MaxSeq || m.LeaseMax < m.Lease {
 		return fmt.Errorf("state: margins of %d with untouched keys at %d, leases of %v with the longest of %v", m.Margins, m.Untouched, m.Lease, m.LeaseMax)
 	}
 	if err := m.Users.Check(); err != nil {

@@ -132,7 +132,7 @@ func (s *State) closeAsStale(index uint64, id terms.SessionID, acked terms.Batch
 // After a data loss, a restore margin is added to every counter so that no number is issued twice.
 // This is done lazily. Each record stores the total margin that it already includes
 // (Record.Margins). The rest is added on access, and recorded as a gap. A key without a record
-// starts at Meta.Untouched. Every access to a record that this Set serves must therefore use the
+// starts at UntouchedIn. Every access to a record that this Set serves must therefore use the
 // functions below.
 
 // record returns a key's record, with the counter increased by any restore margin not yet
@@ -165,7 +165,7 @@ func (s *State) pendingMargin(k terms.Key, rec *Record, known bool) terms.Seq {
 	case s.Bugs.ForgetMargin, s.isExempt(k.Space):
 		return 0
 	case !known:
-		return s.Meta.Untouched
+		return s.UntouchedIn(k.Space)
 	}
 	return s.Meta.Margins - rec.Margins
 }

@@ -316,7 +316,7 @@ type (
 		Range   sets.Range
 		From    string
 		Records []KeyedRecord
-		// Untouched is the initial value of new counters in the source Set, which a restore
+		// Untouched is the initial value of the space's new counters in the source Set, which a restore
 		// increases. The target Set must learn it before taking over the keys.
 		Untouched terms.Seq
 		// Exempt is the source Set's Recovery.Exempt.

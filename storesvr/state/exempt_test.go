@@ -89,39 +89,73 @@ func TestMigrationNeverLowersTheStartOfUnusedKeys(t *testing.T) {
 		sourceMargin terms.Seq
 		sourceExempt []terms.SpaceID
 		refused      bool
-		wantStart    terms.Seq
+		// want has the starts of unused uids and names. before has them as cluster version 11 replays the chunk.
+		want, before [2]terms.Seq
 	}{
-		"into a new Set":                {chunk: uidSpace, sourceMargin: 100, sourceExempt: exempt},
-		"another space into a new Set":  {chunk: nameSpace, sourceMargin: 100, sourceExempt: exempt},
-		"into a Set with a margin":      {targetMargin: 5, chunk: uidSpace, sourceMargin: 100, sourceExempt: exempt, wantStart: 100},
-		"between exempt Sets":           {targetMargin: 5, targetExempt: exempt, chunk: uidSpace, sourceMargin: 100, sourceExempt: exempt},
-		"from a Set without a restore":  {targetMargin: 5, targetExempt: exempt, chunk: uidSpace},
-		"from a Set with a margin":      {targetMargin: 5, targetExempt: exempt, chunk: uidSpace, sourceMargin: 100, refused: true},
-		"another space from such a Set": {targetMargin: 5, targetExempt: exempt, chunk: nameSpace, sourceMargin: 100},
+		"into a healthy Set":           {chunk: uidSpace, sourceMargin: 100, want: [2]terms.Seq{100, 0}, before: [2]terms.Seq{100, 100}},
+		"into a new Set":               {chunk: uidSpace, sourceMargin: 100, sourceExempt: exempt, before: [2]terms.Seq{0, 100}},
+		"another space into a new Set": {chunk: nameSpace, sourceMargin: 100, sourceExempt: exempt, want: [2]terms.Seq{0, 100}, before: [2]terms.Seq{0, 100}},
+		"into a Set with a margin": {
+			targetMargin: 5, chunk: uidSpace, sourceMargin: 100, sourceExempt: exempt, want: [2]terms.Seq{100, 5}, before: [2]terms.Seq{100, 100},
+		},
+		"between exempt Sets": {
+			targetMargin: 5, targetExempt: exempt, chunk: uidSpace, sourceMargin: 100, sourceExempt: exempt, want: [2]terms.Seq{0, 5}, before: [2]terms.Seq{0, 100},
+		},
+		"from a Set without a restore": {targetMargin: 5, targetExempt: exempt, chunk: uidSpace, want: [2]terms.Seq{0, 5}, before: [2]terms.Seq{0, 5}},
+		"from a Set with a margin": {
+			targetMargin: 5, targetExempt: exempt, chunk: uidSpace, sourceMargin: 100, refused: true, want: [2]terms.Seq{0, 5}, before: [2]terms.Seq{0, 5},
+		},
+		"another space from such a Set": {
+			targetMargin: 5, targetExempt: exempt, chunk: nameSpace, sourceMargin: 100, want: [2]terms.Seq{0, 100}, before: [2]terms.Seq{0, 100},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newRestoredSet("s2")
-			if c.targetMargin > 0 {
-				s.restore(c.targetMargin, c.targetExempt...)
-			}
-			r := sets.Whole(terms.DefaultSpaces()[c.chunk-1])
+			space := terms.DefaultSpaces()[c.chunk-1]
 			move := sets.UnusedMove{
-				Source: sets.UnusedStart{Untouched: c.sourceMargin, Exempt: c.sourceExempt},
-				Target: sets.UnusedStart{Untouched: c.targetMargin, Exempt: c.targetExempt},
+				Source: sets.UnusedStart{Untouched: c.sourceMargin, Exempt: slices.Contains(c.sourceExempt, c.chunk)},
+				Target: sets.UnusedStart{Untouched: c.targetMargin, Exempt: slices.Contains(c.targetExempt, c.chunk)},
 			}
-			_, refused := move.Check(terms.DefaultSpaces()[c.chunk-1])
-			if start := move.Target.After(move.Source).In(uidSpace); refused != c.refused || start != c.wantStart {
+			_, refused := move.Check(space)
+			if start := move.Target.After(move.Source).Value(); refused != c.refused || start != c.want[c.chunk-1] {
 				t.Errorf("the prediction is a start at %d, and refused %t", start, refused)
 			}
-			rep := s.apply(Import{Move: 1, Part: 1, Range: r, From: "s1", Untouched: c.sourceMargin, Exempt: c.sourceExempt})
-			if (rep.Refusal != OK) != c.refused || s.UntouchedIn(uidSpace) != c.wantStart {
-				t.Errorf("%v; unused uids start at %d", rep.Refusal, s.UntouchedIn(uidSpace))
-			}
-			if start := s.UntouchedIn(nameSpace); !c.refused && start != max(c.targetMargin, c.sourceMargin) {
-				t.Errorf("unused names start at %d", start)
+			for version, want := range map[uint32][2]terms.Seq{11: c.before, MaxVersion: c.want} {
+				s := newRestoredSet("s2")
+				if s.apply(SetVersion{Version: version}); c.targetMargin > 0 {
+					s.restore(c.targetMargin, c.targetExempt...)
+				}
+				rep := s.apply(Import{Move: 1, Part: 1, Range: sets.Whole(space), From: "s1", Untouched: c.sourceMargin, Exempt: c.sourceExempt})
+				if got := [2]terms.Seq{s.UntouchedIn(uidSpace), s.UntouchedIn(nameSpace)}; (rep.Refusal != OK) != c.refused || got != want {
+					t.Errorf("version %d: %v; unused keys start at %v", version, rep.Refusal, got)
+				}
 			}
 		})
 	}
+}
+
+func TestInheritedMarginsStayApartThroughMigrationsAndRestores(t *testing.T) {
+	const laterSpace = nameSpace + 1
+	s, move := newRestoredSet("s2"), sets.MoveID(0)
+	s.apply(SetVersion{Version: MaxVersion})
+	receive := func(space terms.SpaceID, untouched terms.Seq) {
+		move++
+		s.apply(Import{Move: move, Part: 1, Range: sets.Range{Space: space, Lo: terms.Position(move), Last: terms.Position(move)}, From: "s1", Untouched: untouched})
+	}
+	expect := func(want ...terms.Seq) {
+		t.Helper()
+		got := []terms.Seq{s.Value(terms.Key{Space: uidSpace}), s.UntouchedIn(nameSpace), s.UntouchedIn(laterSpace)}
+		if err := Check(s.State); err != nil || !slices.Equal(got, want) || s.Untouched != slices.Max(want) {
+			t.Errorf("unused keys start at %v and at most at %d, want %v: %v", got, s.Untouched, want, err)
+		}
+	}
+	receive(uidSpace, 100)
+	receive(nameSpace, 30)
+	expect(100, 30, 0)
+	s.restore(5)
+	expect(105, 35, 5)
+	receive(nameSpace, 400)
+	receive(uidSpace, 7)
+	expect(105, 400, 5)
 }
 
 // takeFromTable prepares a closed Set for an exemption, as a recovery with a complete file does. It

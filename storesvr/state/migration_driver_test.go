@@ -205,7 +205,7 @@ func (w *moveWorld) driveOpen(m sets.Move) {
 		w.post(m.From, Seal{Move: id, Part: p})
 	default:
 		src := w.export(m.From, r)
-		if w.digest(src) != w.digest(w.export(m.To, r)) || from.Meta.Untouched > to.Meta.Untouched && !to.Bugs.ForgetUntouched {
+		if w.digest(src) != w.digest(w.export(m.To, r)) || from.UntouchedUnlessExempt(r.Space) > to.UntouchedUnlessExempt(r.Space) && !to.Bugs.ForgetUntouched {
 			w.post(m.To, w.importOf(&m, src))
 			// The source's records no longer change, so the copy must match after a few retries.
 			if w.differs[chunkID{id, p}]++; w.differs[chunkID{id, p}] > 20 {
@@ -228,8 +228,8 @@ func (w *moveWorld) driveOpen(m sets.Move) {
 
 func (w *moveWorld) importOf(m *sets.Move, records []KeyedRecord) Import {
 	return Import{
-		Move: m.ID, Part: m.Part, Range: m.PartRange, From: m.From, Records: records, Untouched: w.sets[m.From].Meta.Untouched,
-		Exempt: w.sets[m.From].Recovery.Exempt,
+		Move: m.ID, Part: m.Part, Range: m.PartRange, From: m.From, Records: records,
+		Untouched: w.sets[m.From].UntouchedUnlessExempt(m.PartRange.Space), Exempt: w.sets[m.From].Recovery.Exempt,
 	}
 }
 

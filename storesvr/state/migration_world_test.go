@@ -79,6 +79,7 @@ func newMoveWorld(bugs Bugs, intn func(int) int) *moveWorld {
 		}
 		w.sets[name] = s
 		w.apply(name, g)
+		w.apply(name, SetVersion{Version: MaxVersion})
 		s.Bugs = bugs
 		w.register(name)
 	}

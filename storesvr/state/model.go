@@ -58,7 +58,7 @@ type Meta struct {
 	Margins terms.Seq
 	// Untouched is the counter value at which a new key starts. The numbers up to that value count
 	// as a gap. A restore increases it. An incoming migration increases it to at least the source
-	// Set's value. It does not apply to the spaces in Recovery.Exempt.
+	// Set's value. New keys start lower in some spaces; see UntouchedIn.
 	Untouched terms.Seq
 	// Lease is the duration of new leases. LeaseMax is the longest duration of any lease that may
 	// still be active, and is at least Lease. While both are 0, the leader uses the duration from

@@ -32,6 +32,9 @@ type Recovery struct {
 	Exempt []terms.SpaceID `json:",omitempty" since:"10"`
 	// Replaced is what the latest recovery has left behind. No command changes it.
 	Replaced Replaced `json:",omitzero" since:"12"`
+	// Inherited has, for each space, the amount by which migrations have raised the start of its unused keys; see
+	// exempt.go. The map is never changed in place.
+	Inherited map[terms.SpaceID]terms.Seq `json:",omitempty" since:"12"`
 }
 
 // Coverage summarizes a Set's state at the time of a backup. Backup headers store it as JSON.

@@ -14,7 +14,7 @@ func (s *State) Lookup(k terms.Key) (terms.Seq, terms.Presence) {
 }
 
 // create adds a key whose counter value comes from another system. A restore may have lost an
-// earlier record of the key, so the counter is increased to at least Meta.Untouched, the initial
+// earlier record of the key, so the counter is increased to at least UntouchedIn, the initial
 // value of new counters. That increase is recorded as a gap.
 func (s *State) create(op *Op) OpResult {
 	floor := max(op.To, s.UntouchedIn(op.Key.Space))

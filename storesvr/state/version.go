@@ -77,6 +77,9 @@ func (m *Meta) allowsSpaceLists() bool { return m.ClusterVersion() >= 7 }
 // recordsEndedSessions reports whether a session that ends is added to Meta.Ended.
 func (m *Meta) recordsEndedSessions() bool { return m.ClusterVersion() >= 11 }
 
+// inheritsMarginsBySpace reports whether a migration raises the start of unused keys only in the space of its chunk.
+func (m *Meta) inheritsMarginsBySpace() bool { return m.ClusterVersion() >= 12 }
+
 // ClusterVersion is the version that every node of the Set understands. No
 // command or field of a later version is replicated.
 func (m *Meta) ClusterVersion() uint32 { return max(1, m.Version) }

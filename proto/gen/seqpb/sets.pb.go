@@ -457,7 +457,7 @@ type ExportReply struct {
 	// The checksum of the whole page.
 	Checksum uint64 `protobuf:"varint,7,opt,name=checksum,proto3" json:"checksum,omitempty"`
 
-	// The value of keys without a record in this Set. The target's must not be below the source's.
+	// The value of the space's keys without a record in this Set. The target's must not be below the source's.
 	Untouched uint64 `protobuf:"varint,9,opt,name=untouched,proto3" json:"untouched,omitempty"`
 
 	// With request_ids: the position to resume from, and since when (Unix ms) the Set's list is complete.
@@ -775,6 +775,9 @@ type UnusedKeys struct {
 	// As in ExportReply.
 	Untouched    uint64   `protobuf:"varint,1,opt,name=untouched,proto3" json:"untouched,omitempty"`
 	ExemptSpaces []uint32 `protobuf:"varint,2,rep,packed,name=exempt_spaces,proto3" json:"exempt_spaces,omitempty"`
+
+	// Replaces untouched for the spaces with these IDs. Nodes up to 0.15.0 leave it empty.
+	UntouchedBySpace map[uint32]uint64 `protobuf:"bytes,3,rep,name=untouched_by_space,proto3" json:"untouched_by_space,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 }
 
 func (x *UnusedKeys) Reset() { *x = UnusedKeys{} }
@@ -793,6 +796,13 @@ func (x *UnusedKeys) GetUntouched() uint64 {
 func (x *UnusedKeys) GetExemptSpaces() []uint32 {
 	if x != nil {
 		return x.ExemptSpaces
+	}
+	return nil
+}
+
+func (x *UnusedKeys) GetUntouchedBySpace() map[uint32]uint64 {
+	if x != nil {
+		return x.UntouchedBySpace
 	}
 	return nil
 }

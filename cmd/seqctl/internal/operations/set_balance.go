@@ -183,23 +183,27 @@ func (b *balancing) plan(ctx context.Context) (moves []balanceMove, err error) {
 // against what the earlier ones leave behind.
 func (b *balancing) rehearse(ctx context.Context, moves []balanceMove) (possible []balanceMove, err error) {
 	var warnings []string
-	received := map[string]sets.UnusedStart{}
-	startOf := func(set string, now sets.UnusedStart) sets.UnusedStart {
-		if later, changed := received[set]; changed {
+	type spaceInSet struct {
+		set   string
+		space terms.SpaceID
+	}
+	received := map[spaceInSet]sets.UnusedStart{}
+	startOf := func(in spaceInSet, untouched uint64, exempt []uint32) sets.UnusedStart {
+		if later, changed := received[in]; changed {
 			return later
 		}
-		return now
+		return sets.UnusedStartOf(in.space, untouched, exempt)
 	}
 	for _, m := range moves {
 		found, err := b.try(ctx, m, 1)
 		if err != nil {
 			return nil, err
 		}
-		unused := sets.UnusedMove{
-			From: m.From, Source: startOf(m.From, sets.UnusedStartOf(found.SourceUntouched, found.SourceExemptSpaces)),
-			To: m.To, Target: startOf(m.To, sets.UnusedStartOf(found.TargetUntouched, found.TargetExemptSpaces)),
-		}
 		space := b.spaces[slices.IndexFunc(b.spaces, func(s terms.Space) bool { return s.ID == m.Ranges[0].Space })]
+		unused := sets.UnusedMove{
+			From: m.From, Source: startOf(spaceInSet{m.From, space.ID}, found.SourceUntouched, found.SourceExemptSpaces),
+			To: m.To, Target: startOf(spaceInSet{m.To, space.ID}, found.TargetUntouched, found.TargetExemptSpaces),
+		}
 		problem, refused := unused.Check(space)
 		if refused {
 			fmt.Fprintf(b.Err, "warning: leaving out the migration of %d keys: %s\n", m.Keys, problem)
@@ -209,7 +213,7 @@ func (b *balancing) rehearse(ctx context.Context, moves []balanceMove) (possible
 		if problem != "" {
 			warnings = append(warnings, "warning: "+problem)
 		}
-		received[m.To] = unused.Target.After(unused.Source)
+		received[spaceInSet{m.To, space.ID}] = unused.Target.After(unused.Source)
 		possible = append(possible, m)
 	}
 	if len(warnings) > 0 {
