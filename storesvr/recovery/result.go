@@ -28,6 +28,8 @@ type Result struct {
 	backup.Recovered
 }
 
+func (c *Copy) isResult() bool { return c.Recovered.Margin > 0 }
+
 // Save writes the backup to every place that was named, or that holds a named file, and to the node's own places.
 // It returns the files' names. If it fails, it removes those that it has written, because the Set is then not recovered.
 func (s *Survey) Save(ctx context.Context, r Result) (saved []string, err error) {
@@ -91,6 +93,6 @@ func (s *Survey) unusedName(names backup.Retention, made time.Time) string {
 // this bootstrap ID. The next attempt then neither adds a second margin, nor takes its files of counters for used.
 func (s *Survey) ForgetResult(bootstrapID string) {
 	s.Copies = filter(s.Copies, func(c *Copy) bool {
-		return c.Origin == Named || c.Recovered.Margin == 0 || c.Covers.BootstrapID != bootstrapID
+		return c.Origin == Named || !c.isResult() || c.Covers.BootstrapID != bootstrapID
 	})
 }

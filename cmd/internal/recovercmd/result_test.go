@@ -145,3 +145,20 @@ func TestUnusedKeysStartAboveTheMarginOfAnotherLostSet(t *testing.T) {
 		t.Errorf("a used key is at %d, and new keys at %d", used, first.Untouched)
 	}
 }
+
+func TestResultOfOldDataDoesNotHideAMigration(t *testing.T) {
+	h := newHistory(t, 0)
+	h.backUp(h.prod, 0)
+	m := &machine{t: h, data: filepath.Join(cluster.MemoryDir(h), "data"), holds: map[string]counters{}}
+	_, err := m.recover(folderMargin, []string{h.dir}, []string{"s2"})
+	m.must(err)
+	m.lose(m.data)
+
+	// A Set that the first one has never heard of turns out to have some of its keys.
+	h.migrate(h.prod, 1)
+	h.prod.sets[1].Genesis.Set = "s3"
+	h.backUp(h.prod, 1)
+	if _, err := m.recover(folderMargin, []string{h.dir}, []string{"s2"}); !strings.Contains(fmt.Sprint(err), "--exclude s3") {
+		t.Error(err)
+	}
+}
