@@ -74,6 +74,7 @@ func Open(ctx context.Context, db *mongo.Database, collection string, numbers *c
 // Append stores a message at the end of an inbox, and returns its number. After an error other than
 // ErrConflict, the message may or may not be stored: repeat the call with the same ID.
 func (in *Inboxes) Append(ctx context.Context, uid int64, id string, body []byte) (int64, error) {
+	body = append([]byte{}, body...) // Only a retraction makes a body null.
 	key := client.UID(uint64(uid))
 	number, err := in.numbers.Alloc(ctx, key, client.WithRequestIDText(id))
 	if err != nil {
@@ -118,14 +119,14 @@ func (in *Inboxes) Append(ctx context.Context, uid int64, id string, body []byte
 }
 
 // findStored returns the number of the message with an ID, or 0 if there is none. A retracted message
-// has no body left to compare.
+// has a null body, and nothing left to compare.
 func (in *Inboxes) findStored(ctx context.Context, uid int64, id string, body []byte) (int64, error) {
 	var m Message
 	err := in.messages.FindOne(ctx, bson.M{"uid": uid, "id": id}).Decode(&m)
 	switch {
 	case errors.Is(err, mongo.ErrNoDocuments):
 		return 0, nil
-	case err == nil && len(m.Body) > 0 && !bytes.Equal(m.Body, body):
+	case err == nil && m.Body != nil && !bytes.Equal(m.Body, body):
 		return 0, ErrConflict
 	}
 	return m.Seq, err

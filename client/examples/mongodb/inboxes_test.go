@@ -279,6 +279,11 @@ func TestAppendEndsWithTheCauseAndHidesNothing(t *testing.T) {
 		t.Errorf("a retracted message's retry: got %d, %v", number, err)
 	}
 
+	must(in.Append(ctx, 11, "empty", nil))
+	if _, err := in.Append(ctx, 11, "empty", []byte("from Bob")); !errors.Is(err, ErrConflict) {
+		t.Errorf("a text with the ID of a message without a body: got %v", err)
+	}
+
 	// A restore takes message 2, which a device has read.
 	must(in.Append(ctx, 1, "lost", nil))
 	must(in.messages.DeleteOne(ctx, bson.M{"id": "lost"}))
