@@ -23,7 +23,7 @@ type Place struct {
 }
 
 // Sync sends a device its new messages, and updates its places. It reads only the conversations that have news.
-// An error of one conversation does not stop the others.
+// A conversation that cannot be read does not stop the others.
 func Sync(ctx context.Context, numbers *client.Client, log *msglog.Log, space string, places map[string]*Place, send func(string, msglog.Page)) (failures error) {
 	var marks []client.Mark
 	for room, p := range places {
