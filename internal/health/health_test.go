@@ -29,7 +29,7 @@ func TestProblemsAreReportedMostSevereFirst(t *testing.T) {
 		want   []string
 	}{
 		{"nothing", func(*seqpb.SetStatus) {}, nil},
-		{"the lowest cluster version", func(s *seqpb.SetStatus) { s.ClusterVersion = 10 }, nil},
+		{"the lowest cluster version", func(s *seqpb.SetStatus) { s.ClusterVersion = 11 }, nil},
 		{"an older cluster version", func(s *seqpb.SetStatus) { s.ClusterVersion = 9 }, []string{"Set s1 is at cluster version 9, and this release needs 11"}},
 		{"nobody who knows anything of it", func(s *seqpb.SetStatus) { *s = seqpb.SetStatus{Name: "s1"} }, []string{"Set s1 does not answer"}},
 		{"unowned sections", func(s *seqpb.SetStatus) { s.Unowned = 12 }, []string{"Set s1: 12 of 1024 sections have no owner"}},
