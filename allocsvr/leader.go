@@ -228,7 +228,7 @@ func (l *leader) Renewed() { l.notifyChange() }
 
 // Load implements storelink.Handler.
 func (l *leader) Load(hb *seqpb.Heartbeat) {
-	hb.Report = l.currentReport()
+	hb.Report, hb.Stopping = l.currentReport(), l.stopBegun.Load()
 	sv := l.serving.Load()
 	if sv == nil || sv.Lost() {
 		return

@@ -64,7 +64,8 @@ type Server struct {
 	cutoverFailure   atomic.Value // the error message, as a string
 	redisUnreachable atomic.Value // the names of nodes, as one string
 
-	leaving atomic.Bool
+	// stopBegun is set while the watches move to other nodes, and afterwards. leaving is set once they have moved.
+	stopBegun, leaving atomic.Bool
 	// stopping is the context that limits Stop, or nil before that.
 	stopping atomic.Pointer[context.Context]
 	ended    chan struct{} // closed when the leader has ended the session

@@ -22,6 +22,9 @@ func (s *Server) handOverWatches(ctx context.Context) {
 	if nodes < 2 || s.Ready() != nil {
 		return
 	}
+	// Other nodes may be stopping too, and should not hand their sections to this one meanwhile.
+	s.stopBegun.Store(true)
+	s.session.Report()
 	stopTime := s.cfg.StopTimeout
 	if by, ok := ctx.Deadline(); ok {
 		stopTime = min(stopTime, time.Until(by))

@@ -41,11 +41,14 @@ type prometheus struct {
 
 // startPrometheus uses the shipped configuration and rules with shorter intervals.
 // The promtool tests run the rules unchanged.
-func startPrometheus(t *testing.T, ca []byte, token string, targets []string) *prometheus {
+func startPrometheus(t *testing.T, ca []byte, token string, stores []string) *prometheus {
 	dir := t.TempDir()
 	config := strings.ReplaceAll(read(t, "prometheus/prometheus.yml"), "15s", "1s")
+	for i, addr := range stores {
+		config = strings.Replace(config, fmt.Sprintf("10.0.0.%d:7180", i+1), addr, 1)
+	}
 	for name, text := range map[string]string{
-		"prometheus.yml": regexp.MustCompile(`targets: .*`).ReplaceAllString(config, `targets: ["`+strings.Join(targets, `", "`)+`"]`),
+		"prometheus.yml": config,
 		"alerts.yml":     regexp.MustCompile(`for: (\d+s|1m)`).ReplaceAllString(read(t, "prometheus/alerts.yml"), "for: 1s"),
 		"ca.crt":         string(ca),
 		"seqsvr.token":   token,
@@ -132,9 +135,8 @@ func TestPrometheusMonitorsACluster(t *testing.T) {
 		must(t, err)
 		return ca.Write(name, pem)
 	}
-	var targets []string
-	monitored := func(name string, ln net.Listener) *certs.Own {
-		targets = append(targets, ln.Addr().String())
+	var stores []string
+	monitored := func(name string) *certs.Own {
 		own, err := certs.Open(issue(name, 90*day), "prod", name, nil)
 		must(t, err)
 		return own
@@ -144,9 +146,10 @@ func TestPrometheusMonitorsACluster(t *testing.T) {
 		Name: "prod", HTTP: "127.0.0.1:0", ArenaPath: func(name string) string { return filepath.Join(dir, name) },
 		Store: func(s *node.StoreConfig) {
 			s.HTTP, s.BackupDir, s.BackupEvery = listen(t), dir, time.Hour
-			s.Certs = monitored(s.ID, s.HTTP)
+			s.Certs, s.HTTPAddr = monitored(s.ID), s.HTTP.Addr().String()
+			stores = append(stores, s.HTTPAddr)
 		},
-		Alloc: func(a *node.AllocConfig) { a.Certs = monitored(a.Node, a.HTTP) },
+		Alloc: func(a *node.AllocConfig) { a.Certs = monitored(a.Node) },
 	})
 	secure := ca.Client(ca.Of("admin", time.Hour))
 	sdk, err := client.Dial(t.Context(), c.Addrs(), client.WithTLS(secure))
@@ -156,7 +159,7 @@ func TestPrometheusMonitorsACluster(t *testing.T) {
 	must(t, err)
 	defer admin.Close()
 	addUser(t, admin, "admin", "admin")
-	p := startPrometheus(t, ca.PEM(), addUser(t, admin, "prometheus", "read"), targets)
+	p := startPrometheus(t, ca.PEM(), addUser(t, admin, "prometheus", "read"), stores)
 
 	p.load = func() { _, _ = sdk.Alloc(t.Context(), client.UID(42)) }
 	p.await(`sum(up) == 5`)
@@ -190,6 +193,8 @@ func TestPrometheusMonitorsACluster(t *testing.T) {
 	issue("a1", 90*day)
 	issue("n2", 90*day)
 	p.await("absent(" + firing("SeqsvrCertificateExpiring", "") + ")")
+
+	p.await(`count(up) == 5 and sum(up) == 4`) // A lost node stays a target.
 
 	c.Store(0).Kill()
 	c.Store(1).Kill()

@@ -11,7 +11,7 @@ func dialerOf(own *certs.Own) rpc.Dialer {
 	if own == nil {
 		return rpc.Dialer{}
 	}
-	return rpc.Dialer{TLS: own.ToNodes()}
+	return rpc.Dialer{TLS: own.ToNodesAndPools()}
 }
 
 func portTLS(own *certs.Own, protocols ...string) *tls.Config {

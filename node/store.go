@@ -15,6 +15,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/wire/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/wire/rpc"
 	"github.com/seqsvr/seqsvr/node/internal/httpd"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/router"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 	"github.com/seqsvr/seqsvr/storesvr/moves"
@@ -110,6 +112,7 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 			Ready: s.Ready, Collectors: []prometheus.Collector{s.Collector()}, Pprof: cfg.Pprof, Guard: cfg.Guard,
 			Hosts: httpd.Hosts{Advertised: cfg.HTTPAddr, Allowed: cfg.HTTPAllowedHosts, Certs: cfg.Certs},
 			TLS:   portTLS(cfg.Certs, httpd.ALPN), Logger: cfg.Logger,
+			Targets: (&targetFinder{dialer: as, routes: s.routes}).find,
 		}); err != nil {
 			return nil, err
 		}
@@ -132,8 +135,23 @@ func (i *storeIdentity) ClusterID() string {
 // with an AllocSvr, and callers must not confuse the two.
 func (*storeIdentity) NodeName() string { return "a StoreSvr" }
 
-// Provisional returns false, because clients are given the addresses of AllocSvrs.
-func (*storeIdentity) Provisional() bool { return false }
+func (i *storeIdentity) Provisional() bool {
+	n := i.node.Load()
+	return n == nil || n.Leader().Routes().Provisional()
+}
+
+// routes returns the route table as this store knows it.
+func (s *Store) routes(ctx context.Context) (*router.Table, error) {
+	reply, err := s.Leader().Routes().GetRoutes(ctx, &seqpb.RoutesRequest{})
+	if err != nil {
+		return nil, err
+	}
+	delta, err := router.ParseDelta(reply)
+	if err != nil {
+		return nil, err
+	}
+	return router.FromDelta(delta)
+}
 
 // Stop transfers leadership, stops the store and closes the ports.
 func (s *Store) Stop(ctx context.Context) error {

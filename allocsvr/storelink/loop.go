@@ -34,6 +34,7 @@ type event struct {
 	down    *seqpb.SessionDown
 	leave   string
 	abandon string
+	report  bool
 	// The result of polling the stores for their bootstrap IDs. It is non-nil even if no store
 	// replied.
 	ids bootstrapIDs
@@ -101,6 +102,8 @@ func (l *loop) take(e event) []action {
 	switch {
 	case e.leave != "":
 		return l.m.leave(e.leave)
+	case e.report:
+		return l.m.report(now)
 	case e.abandon != "":
 		return l.m.abandon(now, e.abandon)
 	case e.ids != nil:

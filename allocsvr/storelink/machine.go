@@ -326,6 +326,13 @@ func (m *machine) leave(reason string) []action {
 	return []action{m.sendLeaving()}
 }
 
+func (m *machine) report(now time.Duration) []action {
+	if m.phase != attached {
+		return nil
+	}
+	return []action{m.heartbeat(now)}
+}
+
 // abandon drops the session without notifying the leader. Its lease expires and its sections fail
 // over as after a machine loss. A new session follows unless the node was leaving.
 func (m *machine) abandon(now time.Duration, reason string) []action {

@@ -187,6 +187,14 @@ func (s *Session) Leave(reason string) {
 	}
 }
 
+// Report sends the next heartbeat at once, so that the leader learns of a change in Handler.Load.
+func (s *Session) Report() {
+	select {
+	case s.events <- event{report: true}:
+	case <-s.done:
+	}
+}
+
 // Abandon drops the session without releasing its sections, which then fail over as after a machine
 // loss. A new session follows unless the node was leaving. Abandon does not block, and returns
 // false if the session's event queue is full.

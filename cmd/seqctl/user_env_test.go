@@ -28,7 +28,7 @@ func TestUserAddWritesAPrivateEnvironmentFile(t *testing.T) {
 	args := []string{"user", "add", "app", "--role", "allocate", "--env", path}
 	code, out, errs := ctl(s.addr, args...)
 	text, err := os.ReadFile(path)
-	match := regexp.MustCompile(`^SEQ_URLS=http://\[::1\]:7180,http://b:7180\nSEQ_SERVER=10.0.0.3:7100,\[::1\]:7100,b:7100\nSEQ_TOKEN=(seq_\w+)\nSEQ_CLUSTER_ID=1234\n$`).FindSubmatch(text)
+	match := regexp.MustCompile(`^SEQ_URLS=http://\[::1\]:7180,http://b:7180\nSEQ_SERVER=10.0.0.3:7100,\[::1\]:7100,b:7100,10.0.0.1:7110,10.0.0.2:7110\nSEQ_TOKEN=(seq_\w+)\nSEQ_CLUSTER_ID=1234\n$`).FindSubmatch(text)
 	if code != 0 || err != nil || match == nil || strings.Contains(out+errs, string(match[1])) {
 		t.Fatalf("exit %d, %q, %q; the file has %q, %v", code, out, errs, text, err)
 	}
@@ -81,4 +81,19 @@ func TestEnvironmentFileCoversEverySetThatAnswers(t *testing.T) {
 	})
 	expectOutput(t, s.addr, "user add app --role read --env "+filepath.Join(t.TempDir(), "app.env"), 0,
 		"with these nodes: http://a:7180, http://b:7180.", "lacks some nodes: set s3")
+}
+
+func TestEnvironmentFileOutlivesTheAllocSvrs(t *testing.T) {
+	status := statusWithHTTP("m1.seq.test:7180", "m2.seq.test:7180", "n1:7180")
+	set := status.Sets[0]
+	set.Allocs = set.Allocs[len(set.Allocs)-3:]
+	set.Allocs[0].Id, set.Allocs[1].Id, set.Allocs[2].Id = "m1@seq.test", "m2@seq.test", "n1"
+	set.Stores = []*seqpb.StoreStatus{{Id: "n1", Addr: "n1:7110", Role: "leader"}, {Id: "st2", Addr: "st2:7110"}}
+	s := scripted(t, replies{"UserAdd": {&seqpb.UserChangeReply{}}, "Status": {status}})
+	path := filepath.Join(t.TempDir(), "app.env")
+	expectOutput(t, s.addr, "user add app --role read --env "+path, 0)
+	const want = "SEQ_URLS=http://n1:7180,http://seq.test:7180\nSEQ_SERVER=n1:7100,seq.test:7100,st2:7110\n"
+	if text, err := os.ReadFile(path); !strings.HasPrefix(string(text), want) {
+		t.Errorf("the file has %q, %v", text, err)
+	}
 }

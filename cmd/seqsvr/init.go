@@ -27,6 +27,7 @@ import (
 type initPlan struct {
 	out, data, cluster string
 	backupURL          string
+	poolDomain         string
 	// clusterID is empty if an earlier release, which saved none, wrote the cluster's first folders.
 	clusterID string
 	// set is the name of a Set being added to an existing cluster, and directory holds the
@@ -43,9 +44,10 @@ type initPlan struct {
 func initCommand() *cobra.Command {
 	var p initPlan
 	var nodes, stores, allocs []string
+	var pool string
 	var chat bool
 	cmd := &cobra.Command{
-		Use:   "init {--nodes NAME=HOST,… | --stores NAME=HOST,… --allocs NAME=HOST,…} --out DIR",
+		Use:   "init {--nodes NAME=HOST,… | --stores NAME=HOST,… {--pool HOST | --allocs NAME=HOST,…}} --out DIR",
 		Short: "Write the configuration and certificates for a cluster",
 		Long: `Write the configuration and certificates for a cluster, and print how to start it.
 
@@ -56,17 +58,22 @@ Existing folders are never overwritten.
 
 --nodes are for seqsvr run, which has both tiers. --stores and --allocs are for
 storesvr and allocsvr. Each takes its tier's ports of a node at HOST[:CLIENT_PORT],
-so a store at HOST, which means HOST:7100, listens on 7110, 7120 and 7190.`,
+so a store at HOST, which means HOST:7100, listens on 7110, 7120 and 7190.
+
+--pool writes one folder, pool/ or SET-pool/, from which any number of AllocSvrs start.
+HOST is the pool's common name, which must lead to its members through DNS or a load
+balancer. Each member must also be reachable at its host name in --pool-domain.`,
 		Example: `  seqsvr init --chat --nodes n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --out cluster
   seqsvr init --nodes n1=10.0.0.1 --hosts seq.example.com --out cluster
   seqsvr init --nodes n1=10.0.0.1 --spaces uid:uid,orders:name:exact --out cluster
   seqsvr init --nodes n2=10.0.0.2,n3=10.0.0.3 --join 10.0.0.1 --out cluster   # add nodes later
   seqsvr init --set s2 --nodes m1=10.0.1.1,m2=10.0.1.2,m3=10.0.1.3 --out cluster   # add a Set
-  seqsvr init --stores st1=10.0.0.1,st2=10.0.0.2,st3=10.0.0.3 --allocs a1=10.0.0.4,a2=10.0.0.5 --out cluster
+  seqsvr init --stores st1=10.0.0.1,st2=10.0.0.2,st3=10.0.0.3 --pool seq.example.com --out cluster
+  seqsvr init --pool seq.example.com --pool-domain ec2.internal --join 10.0.0.1,10.0.0.2,10.0.0.3 --out cluster
   seqsvr init --allocs a3=10.0.0.6 --join 10.0.0.1,10.0.0.2,10.0.0.3 --out cluster`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := p.parseNodes(map[nodeKind][]string{combinedNode: nodes, storeNode: stores, allocNode: allocs}); err != nil {
+			if err := p.parseNodes(map[nodeKind][]string{combinedNode: nodes, storeNode: stores, allocNode: allocs, poolNode: p.poolText(pool)}); err != nil {
 				return err
 			}
 			if chat {
@@ -92,6 +99,8 @@ so a store at HOST, which means HOST:7100, listens on 7110, 7120 and 7190.`,
 	fs.StringSliceVar(&nodes, "nodes", nil, "the machines, each NAME=HOST[:CLIENT_PORT]; three or five for fault tolerance")
 	fs.StringSliceVar(&stores, "stores", nil, "separate StoreSvrs, each NAME=HOST[:CLIENT_PORT]; three or five for fault tolerance")
 	fs.StringSliceVar(&allocs, "allocs", nil, "separate AllocSvrs, each NAME=HOST[:CLIENT_PORT]; two or more for fault tolerance")
+	fs.StringVar(&pool, "pool", "", "common name of a pool of interchangeable AllocSvrs, as HOST[:CLIENT_PORT]")
+	fs.StringVar(&p.poolDomain, "pool-domain", "", "DNS domain in which the host names of the pool's machines resolve (default: the pool's common name)")
 	fs.StringVar(&p.out, "out", "", "directory to write to")
 	fs.StringVar(&p.data, "data", "/var/lib/seqsvr", "directory on each machine for data and backups; a relative one is inside the node's folder, but is written as an absolute path for --stores and --allocs")
 	fs.StringVar(&p.backupURL, "backup-url", "", "s3://BUCKET/FOLDER to which the nodes upload their backups; added nodes and Sets inherit it")
@@ -175,6 +184,9 @@ func (p *initPlan) check() error {
 			return cli.Usagef("--spaces: %w", err)
 		}
 	}
+	if err := p.checkPool(); err != nil {
+		return err
+	}
 	if err := p.checkJoin(); err != nil {
 		return err
 	}
@@ -201,7 +213,9 @@ func (p *initPlan) checkReachable() error {
 		byLoopback[config.Loopback(addr.Host)] = addr.Host
 	}
 	for _, n := range p.nodes {
-		byLoopback[config.Loopback(n.Addr.Host)] = n.Addr.Host
+		if n.nodeKind != poolNode { // Its members always have names, also in a trial on one machine.
+			byLoopback[config.Loopback(n.Addr.Host)] = n.Addr.Host
+		}
 	}
 	if len(byLoopback) > 1 {
 		return cli.Usagef("%s cannot reach a node at %s: use each machine's name or address", byLoopback[false], byLoopback[true])
@@ -217,7 +231,10 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 		if p.newCluster() && n.hasStore {
 			fmt.Fprintf(w, "  %s create --config %s   # on %s\n", n.binary, file, n.Addr.Host)
 		}
-		fmt.Fprintf(w, "  %s --config %s   # on %s\n", n.start, file, n.Addr.Host)
+		fmt.Fprintf(w, "  %s --config %s   # on %s\n", n.start, file, n.where())
+	}
+	if p.poolDomain != "" {
+		fmt.Fprintf(w, "\nClients and nodes must reach each member of the pool at HOSTNAME.%s.\n", p.poolDomain)
 	}
 	combined := !slices.ContainsFunc(p.nodes, func(n plannedNode) bool { return n.nodeKind != combinedNode })
 	fmt.Fprintf(w, "\nWith the deb or rpm package, run this there instead:\n\n")
@@ -249,8 +266,6 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 		fmt.Fprintf(w, "Write your application's addresses, CA and token to an environment file:\n\n  seqctl user add app --role allocate --env app.env\n\n")
 		fmt.Fprintf(w, "For monitoring, add a token to the Prometheus job, and copy its folder to Prometheus:\n\n")
 		fmt.Fprintf(w, "  seqctl user add prometheus --role read --out %s\n\n", path(adminDir, prometheusDir, "seqsvr.token"))
-	} else if _, err := os.Stat(filepath.Join(p.out, adminDir, prometheusDir)); err == nil {
-		fmt.Fprintf(w, "Copy the new nodes' files in %s to Prometheus.\n\n", path(adminDir, prometheusDir))
 	}
 	fmt.Fprintf(w, "Keep %s off the cluster's machines. You need it to add nodes and for\nseqctl certs renew: the certificates expire in %d days.\n", path(caDir), p.days)
 	if combined && len(p.join) > 0 {

@@ -96,17 +96,17 @@ func (p *initPlan) addServers() error {
 		return err
 	}
 	if p.set == "" {
-		servers.FirstSet = append(missingFrom(servers.FirstSet, p.stores()), servers.FirstSet...)
-		servers.All = append(missingFrom(servers.All, p.allocs()), servers.All...)
+		servers.FirstSet = append(missingFrom(servers.FirstSet, clientAddrs(p.stores())), servers.FirstSet...)
+		servers.All = append(missingFrom(servers.All, p.seeds()), servers.All...)
 	} else {
-		servers.All = append(servers.All, missingFrom(servers.All, p.allocs())...)
+		servers.All = append(servers.All, missingFrom(servers.All, p.seeds())...)
 	}
 	return cli.WriteAdminEnv(p.envPath(), servers)
 }
 
-// missingFrom returns the nodes' addresses that a list lacks.
-func missingFrom(list []string, nodes []plannedNode) []string {
-	return slices.DeleteFunc(clientAddrs(nodes), func(addr string) bool { return slices.Contains(list, addr) })
+// missingFrom returns the addresses that a list lacks.
+func missingFrom(list, addrs []string) []string {
+	return slices.DeleteFunc(addrs, func(addr string) bool { return slices.Contains(list, addr) })
 }
 
 // checkCurrent refuses to sign with a CA that admin/ca.crt no longer trusts, as happens after a

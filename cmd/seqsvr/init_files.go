@@ -20,6 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/shell"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/node/config"
 )
 
 const (
@@ -91,10 +92,7 @@ func (p *initPlan) write() (err error) {
 	if p.newCluster() {
 		return nil
 	}
-	if err := p.addServers(); err != nil {
-		return err
-	}
-	return p.addPrometheusTargets()
+	return p.addServers()
 }
 
 func (p *initPlan) stage(staging string) error {
@@ -141,7 +139,7 @@ func (p *initPlan) stage(staging string) error {
 	if !p.newCluster() {
 		return nil
 	}
-	if servers := (cli.AdminEnvServers{All: clientAddrs(p.allocs()), FirstSet: clientAddrs(p.stores())}); !slices.Equal(servers.All, servers.FirstSet) {
+	if servers := (cli.AdminEnvServers{All: p.seeds(), FirstSet: clientAddrs(p.stores())}); !slices.Equal(servers.All, servers.FirstSet) {
 		if err := cli.WriteAdminEnv(filepath.Join(staging, adminDir, "env"), servers); err != nil {
 			return err
 		}
@@ -151,10 +149,15 @@ func (p *initPlan) stage(staging string) error {
 
 func (p *initPlan) nodeFolder(ca *certs.Authority, n plannedNode) (folder, error) {
 	hosts := slices.Concat([]string{n.Addr.Host}, p.hosts, []string{"localhost", "127.0.0.1", "::1"})
+	identity, pair, settings := n.Name, n.Name, n.configFile()
+	if n.nodeKind == poolNode {
+		identity, pair, settings = terms.MemberName("*", n.Addr.Host), config.PoolFiles, "pool.yaml"
+		hosts = append(hosts, "*."+p.poolDomain)
+	}
 	for i, host := range hosts {
 		hosts[i] = strings.TrimSuffix(host, ".") // Certificates name hosts without the trailing dot.
 	}
-	pem, err := ca.Node(n.Name, hosts, time.Duration(p.days)*day)
+	pem, err := ca.Node(identity, hosts, time.Duration(p.days)*day)
 	if err != nil {
 		return nil, err
 	}
@@ -166,13 +169,13 @@ func (p *initPlan) nodeFolder(ca *certs.Authority, n plannedNode) (folder, error
 	}
 	templates := template.Must(template.New("").Funcs(template.FuncMap{"quote": strconv.Quote}).ParseFS(configTemplates, "*.tmpl"))
 	var yaml bytes.Buffer
-	err = templates.ExecuteTemplate(&yaml, n.configFile()+".tmpl", map[string]any{
+	err = templates.ExecuteTemplate(&yaml, settings+".tmpl", map[string]any{
 		"Cluster": ca.Cluster(), "ClusterID": p.clusterID, "Node": n, "NewCluster": p.newCluster(), "Set": p.set, "Directory": p.directory,
 		"Peers": p.stores(), "Join": p.joinTargets(n), "Stores": slices.Concat(p.joinedStores(), storeAddrs(p.stores())),
-		"Spaces": p.spaces, "RedisDatabases": p.redisDatabases(),
+		"PoolDomain": p.poolDomain, "Spaces": p.spaces, "RedisDatabases": p.redisDatabases(),
 		"Data": filepath.Join(data, n.Name), "Backups": filepath.Join(data, backupDir), "BackupURL": p.backupURL,
 	})
-	return folder{n.configFile(): yaml.Bytes(), n.Name + ".crt": pem.Cert, n.Name + ".key": pem.Key}, err
+	return folder{n.configFile(): yaml.Bytes(), pair + ".crt": pem.Cert, pair + ".key": pem.Key}, err
 }
 
 // joinTargets returns the addresses through which node n joins the cluster. They include the other
@@ -200,7 +203,7 @@ func (p *initPlan) adminFolder(ca *certs.Authority) (folder, error) {
 		return nil, err
 	}
 	dir, err := filepath.Abs(filepath.Join(p.out, adminDir))
-	env := fmt.Appendf(nil, adminEnv, shell.Quote(dir), shell.Quote(strings.Join(clientAddrs(p.allocs()), ",")))
+	env := fmt.Appendf(nil, adminEnv, shell.Quote(dir), shell.Quote(strings.Join(p.seeds(), ",")))
 	return folder{"admin.crt": pem.Cert, "admin.key": pem.Key, "env": env}, err
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"net"
@@ -29,13 +30,14 @@ var (
 	combinedNode = nodeKind{flag: "nodes", binary: "seqsvr", start: "seqsvr run", hasStore: true, hasAlloc: true}
 	storeNode    = nodeKind{flag: "stores", binary: "storesvr", start: "storesvr", hasStore: true}
 	allocNode    = nodeKind{flag: "allocs", binary: "allocsvr", start: "allocsvr", hasAlloc: true}
-	nodeKinds    = []nodeKind{combinedNode, storeNode, allocNode}
+	poolNode     = nodeKind{flag: "pool", binary: "allocsvr", start: "allocsvr", hasAlloc: true}
+	nodeKinds    = []nodeKind{combinedNode, storeNode, allocNode, poolNode}
 )
 
 func (k nodeKind) configFile() string { return k.binary + ".yaml" }
 
 // plannedNode is a node that gets a folder. A separate store or AllocSvr uses its tier's ports of a combined
-// node at Addr, so that the two can share that address.
+// node at Addr, so that the two can share that address. A pool counts as one node, at its common name.
 type plannedNode struct {
 	nodeKind
 	Name string
@@ -99,6 +101,13 @@ func clientAddrs(nodes []plannedNode) (addrs []string) {
 	return addrs
 }
 
+// seeds returns the addresses from which seqctl finds the nodes. They include the separate stores, which outlive
+// the AllocSvrs.
+func (p *initPlan) seeds() []string {
+	separate := slices.DeleteFunc(p.stores(), func(n plannedNode) bool { return n.hasAlloc })
+	return slices.Concat(clientAddrs(p.allocs()), storeAddrs(separate))
+}
+
 func storeAddrs(nodes []plannedNode) (addrs []string) {
 	for _, n := range nodes {
 		addrs = append(addrs, n.Addr.Store())
@@ -125,13 +134,49 @@ func (p *initPlan) parseNodes(textsOf map[nodeKind][]string) error {
 	}
 	switch stores := p.stores(); {
 	case len(p.nodes) == 0:
-		return cli.Usagef("--nodes: want 1 to %d nodes, as in n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3; for separate tiers, pass --stores and --allocs", maxInitStores)
+		return cli.Usagef("--nodes: want 1 to %d nodes, as in n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3; for separate tiers, pass --stores with --pool or --allocs", maxInitStores)
 	case len(stores) > maxInitStores:
 		return cli.Usagef("--%s: want 1 to %d nodes", stores[0].flag, maxInitStores)
 	case len(p.join) == 0 && (len(stores) == 0 || len(p.allocs()) == 0):
-		return cli.Usagef("a new Set needs both --stores and --allocs: to add nodes to a running Set, pass --join")
+		return cli.Usagef("a new Set needs both --stores and --pool or --allocs: to add nodes to a running Set, pass --join")
 	}
 	return nil
+}
+
+// poolText returns the flag --pool in the form NAME=HOST of the other nodes, where NAME is that of its folder.
+func (p *initPlan) poolText(pool string) []string {
+	switch {
+	case pool == "":
+		return nil
+	case p.set == "" || p.set == firstSet:
+		return []string{"pool=" + pool}
+	}
+	return []string{p.set + "-pool=" + pool}
+}
+
+// checkPool completes and validates the domain of the pool's members.
+func (p *initPlan) checkPool() error {
+	i := slices.IndexFunc(p.nodes, func(n plannedNode) bool { return n.nodeKind == poolNode })
+	if i < 0 {
+		if p.poolDomain != "" {
+			return cli.Usagef("--pool-domain needs --pool")
+		}
+		return nil
+	}
+	p.poolDomain = strings.TrimSuffix(cmp.Or(p.poolDomain, p.nodes[i].Addr.Host), ".")
+	// Many TLS libraries refuse a wildcard directly below a top-level domain.
+	if nodeaddr.CheckHost("member."+p.poolDomain) != nil || !strings.Contains(p.poolDomain, ".") {
+		return cli.Usagef("--pool-domain: %q is not a DNS domain with a dot: name the domain in which the members' host names resolve, such as ec2.internal", p.poolDomain)
+	}
+	return nil
+}
+
+// where says on which machines a node's folder is used.
+func (n plannedNode) where() string {
+	if n.nodeKind == poolNode {
+		return "every machine of the pool"
+	}
+	return n.Addr.Host
 }
 
 func (p *initPlan) addNode(kind nodeKind, text string) error {

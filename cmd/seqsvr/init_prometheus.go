@@ -1,13 +1,9 @@
 package main
 
 import (
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 
 	"github.com/seqsvr/seqsvr/deploy"
-	"github.com/seqsvr/seqsvr/internal/files"
 )
 
 // prometheusDir is the folder for Prometheus, inside adminDir.
@@ -26,39 +22,21 @@ scrape_configs:
     authorization:
       # From: seqctl user add prometheus --role read --out seqsvr.token
       credentials_file: seqsvr.token
-    # Each node has a file. Delete it when you remove the node.
-    file_sd_configs:
-      - files: [seqsvr-node-*.yml]
+    # Each of these nodes lists all nodes of the cluster. If you remove one of them, delete its entry.
+    http_sd_configs:
 `
 
-// prometheusTargets returns a file with the address of each node.
-func (p *initPlan) prometheusTargets() folder {
-	f := folder{}
-	for _, n := range p.nodes {
-		f["seqsvr-node-"+n.Name+".yml"] = fmt.Appendf(nil, "- targets: [%q]\n", n.Advertise(n.HTTPPort()))
-	}
-	return f
-}
+// The discovery of Prometheus 2.42 has no default type of authorization.
+const prometheusDiscovery = `      - url: %q
+        refresh_interval: 30s
+        tls_config: {ca_file: seqsvr-ca.crt}
+        authorization: {type: Bearer, credentials_file: seqsvr.token}
+`
 
 func (p *initPlan) prometheusFolder(caCert []byte) folder {
-	f := p.prometheusTargets()
-	f["prometheus.yml"] = []byte(prometheusConfig)
-	f["seqsvr-alerts.yml"] = []byte(deploy.AlertRules)
-	f["seqsvr-ca.crt"] = caCert
-	return f
-}
-
-// addPrometheusTargets adds the new nodes to the folder of the first run, unless the operator has
-// moved that folder away.
-func (p *initPlan) addPrometheusTargets() error {
-	dir := filepath.Join(p.out, adminDir, prometheusDir)
-	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
-		return nil
+	config := []byte(prometheusConfig)
+	for _, n := range p.stores() {
+		config = fmt.Appendf(config, prometheusDiscovery, "https://"+n.Advertise(n.HTTPPort())+"/targets")
 	}
-	for name, content := range p.prometheusTargets() {
-		if err := files.Replace(filepath.Join(dir, name), content, 0o644); err != nil {
-			return err
-		}
-	}
-	return nil
+	return folder{"prometheus.yml": config, "seqsvr-alerts.yml": []byte(deploy.AlertRules), "seqsvr-ca.crt": caCert}
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -131,8 +132,8 @@ func TestOnlyTheFirstNodesGetARedisMapping(t *testing.T) {
 func TestInitWritesSeparateTiers(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for line, why := range map[string]string{
-		"--stores st1=h1":                    "needs both --stores and --allocs",
-		"--allocs a1=h1":                     "needs both --stores and --allocs",
+		"--stores st1=h1":                    "needs both --stores and --pool or --allocs",
+		"--allocs a1=h1":                     "needs both --stores and --pool or --allocs",
 		"--stores x=h1 --allocs X=h2":        `--allocs: "X" is listed twice`,
 		"--stores s=h1 --allocs a=h1:7110":   "would both listen on h1:7110",
 		"--stores s=h1 --allocs a=127.0.0.1": "cannot reach",
@@ -183,21 +184,52 @@ func TestInitWritesSeparateTiers(t *testing.T) {
 	}
 }
 
-func TestInitKeepsAPrometheusTargetForEveryNode(t *testing.T) {
+func TestInitWritesOneFolderForAPool(t *testing.T) {
 	t.Chdir(t.TempDir())
-	expect(t, 0, "init --nodes n1=seq-0.invalid --out c", "user add prometheus")
-	expect(t, 0, "init --nodes n2=[2001:db8::3]:8100 --join seq-0.invalid --out c", "to Prometheus")
-	expect(t, 0, "init --nodes m1=10.0.1.1 --set s2 --out c", "to Prometheus")
-	for node, target := range map[string]string{"n1": "seq-0.invalid:7180", "n2": "[2001:db8::3]:8180", "m1": "10.0.1.1:7180"} {
-		text, err := os.ReadFile("c/admin/prometheus/seqsvr-node-" + node + ".yml")
-		if want := `- targets: ["` + target + `"]` + "\n"; err != nil || string(text) != want {
-			t.Errorf("%s: %q, %v", node, text, err)
+	for line, why := range map[string]string{
+		"--pool seq.test":                                       "needs both --stores",
+		"--stores s=h1 --pool seq":                              "not a DNS domain with a dot",
+		"--stores s=h1 --pool 10.0.0.9":                         "--pool-domain",
+		"--stores s=h1 --pool seq.test --pool-domain *.m.test":  "--pool-domain",
+		"--stores s=h1 --allocs a=h1 --pool-domain m.test":      "needs --pool",
+		"--stores pool=h1 --pool seq.test --pool-domain m.test": "listed twice",
+	} {
+		expect(t, 2, "init --out c "+line, why)
+	}
+	expect(t, 0, "init --stores st1=h1 --pool seq.test --out c", "allocsvr --config c/pool/allocsvr.yaml", "HOSTNAME.seq.test")
+	expect(t, 0, "init --set s2 --stores st2=h2 --pool 10.0.0.9:8100 --pool-domain m.test --hosts lb.test --out c", "c/s2-pool/allocsvr.yaml")
+	expect(t, 0, "init --nodes n1=h1 --out old")
+	expect(t, 0, "init --pool seq.test --join h1 --out old")
+	for folder, hosts := range map[string][]string{
+		"c/pool": {"seq.test", "web-1.seq.test"}, "old/pool": {"seq.test", "web-2.seq.test"}, "c/s2-pool": {"10.0.0.9", "web-1.m.test", "lb.test"},
+	} {
+		pair, err := tls.LoadX509KeyPair(folder+"/pool.crt", folder+"/pool.key")
+		noError(t, err)
+		for _, host := range hosts {
+			noError(t, pair.Leaf.VerifyHostname(host))
 		}
 	}
+	const want = "SEQ_SERVER='seq.test:7100,h1:7110,10.0.0.9:8100,h2:7110'\nseq_first_set='h1:7100'"
+	if env, err := os.ReadFile("c/admin/env"); !strings.Contains(string(env), want) {
+		t.Errorf("%s%v", env, err)
+	}
+}
 
-	// The folder of an earlier release has no job.
-	noError(t, os.RemoveAll("c/admin/prometheus"))
-	expect(t, 0, "init --nodes n3=seq-2.invalid --join seq-0.invalid --out c")
+func TestPrometheusDiscoversTheNodesAtTheFirstStores(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expect(t, 0, "init --nodes n1=seq-0.invalid,n2=[2001:db8::3]:8100 --out c", "user add prometheus")
+	expect(t, 0, "init --stores st1=h1 --allocs a1=h2 --out tiers")
+	for dir, want := range map[string][]string{"c": {"seq-0.invalid:7180", "[2001:db8::3]:8180"}, "tiers": {"h1:7190"}} {
+		text, err := os.ReadFile(dir + "/admin/prometheus/prometheus.yml")
+		noError(t, err)
+		var got []string
+		for _, url := range regexp.MustCompile(`url: "https://(.*)/targets"`).FindAllStringSubmatch(string(text), -1) {
+			got = append(got, url[1])
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }
 
 func TestAdminEnvironmentCoversEverySetButTheDirectoryOnlyTheFirst(t *testing.T) {

@@ -5,10 +5,11 @@ groups:
       # The other critical rules need a metric from a running node. These three do not.
       # A Set counts as retired if the stores that answer export their Set map, and none of them lists that Set.
       # The machines of a retired Set are left out, unless they have also been in a current Set.
+      # So are the members of a pool, which come and go.
       - alert: SeqsvrDown
         expr: |
           avg by (job) (
-            up{job=~".*seqsvr.*"} unless on (job, instance) (
+            up{job=~".*seqsvr.*",pool=""} unless on (job, instance) (
               last_over_time(seqsvr_health_problems[7d]) and on (job) seqsvr_store_set_map_member
               unless on (job, instance) (
                 last_over_time(seqsvr_health_problems[7d]) and on (job, set) seqsvr_store_set_map_member

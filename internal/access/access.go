@@ -7,7 +7,8 @@ import "context"
 // Caller is the proven identity of the peer of a connection. The zero value is an unauthenticated
 // caller.
 type Caller struct {
-	// Node is the name of a node of this cluster, proven by its certificate.
+	// Node is the name of a node of this cluster, proven by its certificate. A pool's certificate
+	// proves no particular member, and gives *@POOL.
 	Node string
 	// User is the name of a user, proven by a token, a password or a certificate.
 	User string

@@ -149,6 +149,7 @@ var rules = withOperations(map[string]Rule{
 	"http GET /readyz":              {Open, Any},
 	"http GET /version":             {Open, Any},
 	"http GET /metrics":             {Read, Any},
+	"http GET /targets":             {Read, Any},
 	"http /debug/pprof/":            {Admin, Whole},
 	"http /debug/pprof/cmdline":     {Admin, Whole},
 	"http /debug/pprof/profile":     {Admin, Whole},

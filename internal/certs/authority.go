@@ -58,9 +58,9 @@ func (a *Authority) Cluster() string { return a.cluster }
 func (a *Authority) For(cluster string) *Authority { return &Authority{a.pair, cluster} }
 
 // Node issues a node certificate. hosts lists the DNS names and IP addresses at which clients reach
-// the node.
+// the node. For the name of a pool's member, the certificate is that of the whole pool.
 func (a *Authority) Node(name string, hosts []string, valid time.Duration) (PEM, error) {
-	c := a.template(Name{Cluster: a.cluster, Node: name}, valid)
+	c := a.template(nameOfNode(a.cluster, name), valid)
 	c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	addHosts(c, hosts)
 	return a.sign(c)
@@ -75,7 +75,7 @@ func (a *Authority) User(name string, valid time.Duration) (PEM, error) {
 
 func (a *Authority) template(n Name, valid time.Duration) *x509.Certificate {
 	return &x509.Certificate{
-		Subject:   pkix.Name{Organization: []string{scheme}, CommonName: n.Node + n.User},
+		Subject:   pkix.Name{Organization: []string{scheme}, CommonName: n.Node + n.User + n.Pool},
 		URIs:      []*url.URL{n.url()},
 		NotBefore: time.Now().Add(-backdate), NotAfter: time.Now().Add(valid),
 		KeyUsage: x509.KeyUsageDigitalSignature,

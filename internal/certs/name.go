@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/wire/tcp"
 )
 
@@ -17,12 +18,21 @@ const (
 	scheme   = "seqsvr"
 	kindNode = "node"
 	kindUser = "user"
+	kindPool = "pool"
 )
 
-// Name is the identity in a certificate. Either Node or User is set.
+// Name is the identity in a certificate. Exactly one of Node, User and Pool is set.
 type Name struct {
-	Cluster    string
-	Node, User string
+	Cluster          string
+	Node, User, Pool string
+}
+
+// nameOfNode returns the identity that a node's certificate must have.
+func nameOfNode(cluster, node string) Name {
+	if pool := terms.PoolOf(node); pool != "" {
+		return Name{Cluster: cluster, Pool: pool}
+	}
+	return Name{Cluster: cluster, Node: node}
 }
 
 func (n Name) String() string { return n.url().String() }
@@ -31,6 +41,8 @@ func (n Name) url() *url.URL {
 	kind, of := kindNode, n.Node
 	if n.User != "" {
 		kind, of = kindUser, n.User
+	} else if n.Pool != "" {
+		kind, of = kindPool, n.Pool
 	}
 	return &url.URL{Scheme: scheme, Host: n.Cluster, Path: "/" + kind + "/" + of}
 }
@@ -51,9 +63,11 @@ func NameOf(c *x509.Certificate) (Name, error) {
 			n.Node = of
 		case kindUser:
 			n.User = of
+		case kindPool:
+			n.Pool = of
 		}
-		if n.Cluster == "" || n.Node+n.User == "" || strings.Contains(of, "/") || u.String() != n.String() {
-			return Name{}, fmt.Errorf("the certificate's name %q is neither seqsvr://CLUSTER/node/NAME nor seqsvr://CLUSTER/user/NAME", u)
+		if n.Cluster == "" || n.Node+n.User+n.Pool == "" || strings.Contains(of, "/") || u.String() != n.String() {
+			return Name{}, fmt.Errorf("the certificate's name %q is not seqsvr://CLUSTER/KIND/NAME with the kind node, pool or user", u)
 		}
 		if found != (Name{}) {
 			return Name{}, fmt.Errorf("the certificate has two names, %s and %s", found, n)
@@ -81,6 +95,9 @@ func CallerOf(s *tls.ConnectionState, addr string) access.Caller {
 	if s != nil && len(s.PeerCertificates) > 0 { // the listener has already verified the certificate
 		if n, err := NameOf(s.PeerCertificates[0]); err == nil {
 			who.Node, who.User = n.Node, n.User
+			if n.Pool != "" {
+				who.Node = terms.MemberName("*", n.Pool)
+			}
 		}
 	}
 	return who

@@ -49,7 +49,7 @@ const pollInterval = time.Second
 // Open loads a node's certificate files. If a later reload fails, the problem callback is called,
 // from any goroutine.
 func Open(f Files, cluster, node string, problem func(error)) (*Own, error) {
-	o := &Own{files: f, name: Name{Cluster: cluster, Node: node}, problem: problem, lastPoll: time.Now()}
+	o := &Own{files: f, name: nameOfNode(cluster, node), problem: problem, lastPoll: time.Now()}
 	var err error
 	if o.seen, err = f.stamps(); err != nil {
 		return nil, err
@@ -214,7 +214,7 @@ func (l *loaded) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) (Name, 
 }
 
 // admit accepts only a valid certificate of this cluster. With nodesOnly, it must be a node's
-// certificate.
+// or a pool's certificate.
 func (o *Own) admit(l *loaded, chain []*x509.Certificate, use x509.ExtKeyUsage, nodesOnly bool) error {
 	n, err := l.verify(chain, use)
 	switch {
@@ -222,7 +222,7 @@ func (o *Own) admit(l *loaded, chain []*x509.Certificate, use x509.ExtKeyUsage, 
 		return err
 	case n.Cluster != o.name.Cluster:
 		return fmt.Errorf("%s does not belong to cluster %s", n, o.name)
-	case nodesOnly && n.Node == "":
+	case nodesOnly && n.User != "":
 		return fmt.Errorf("%s is not a node", n)
 	}
 	return nil
@@ -238,7 +238,7 @@ func (o *Own) Covers(host string) bool {
 // must belong to this cluster if presented. protocols lists the ALPN protocols.
 func (o *Own) ForClients(protocols ...string) *tls.Config { return o.server(false, protocols) }
 
-// ForNodes returns the TLS configuration for ports that accept only nodes of this cluster.
+// ForNodes returns the TLS configuration for the Raft port. It accepts only nodes of this cluster, and no pool.
 func (o *Own) ForNodes() *tls.Config { return o.server(true, nil) }
 
 func (o *Own) server(nodesOnly bool, protocols []string) *tls.Config {
@@ -256,12 +256,39 @@ func (o *Own) server(nodesOnly bool, protocols []string) *tls.Config {
 				return o.admit(l, s.PeerCertificates, x509.ExtKeyUsageClientAuth, nodesOnly)
 			},
 		}
+		if nodesOnly {
+			c = WithoutPools(c)
+		}
 		return c, nil
 	}}
 }
 
-// ToNodes returns the TLS configuration for dialing other nodes of this cluster, at any address.
-func (o *Own) ToNodes() *tls.Config {
+// WithoutPools returns a copy of c that also refuses a peer with a pool's certificate, for connections on which the
+// peer must be a store. It returns nil if c is nil.
+func WithoutPools(c *tls.Config) *tls.Config {
+	if c == nil {
+		return nil
+	}
+	strict := c.Clone()
+	strict.VerifyConnection = func(s tls.ConnectionState) error {
+		if len(s.PeerCertificates) > 0 {
+			if n, _ := NameOf(s.PeerCertificates[0]); n.Pool != "" {
+				return fmt.Errorf("%s is a pool of AllocSvrs, and cannot act as a store", n)
+			}
+		}
+		if c.VerifyConnection == nil {
+			return nil
+		}
+		return c.VerifyConnection(s)
+	}
+	return strict
+}
+
+// ToNodes is like ToNodesAndPools, for a peer that has a store.
+func (o *Own) ToNodes() *tls.Config { return WithoutPools(o.ToNodesAndPools()) }
+
+// ToNodesAndPools returns the TLS configuration for dialing other nodes of this cluster, at any address.
+func (o *Own) ToNodesAndPools() *tls.Config {
 	return &tls.Config{
 		// This also sets a node apart from SDKs when it queues for a handshake.
 		MinVersion:           tls.VersionTLS13,

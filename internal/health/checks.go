@@ -102,6 +102,7 @@ func (s *Set) problems(now time.Time) []Problem {
 		in.checkBackups()
 		in.checkBackupCoverage()
 		in.checkAllocs()
+		in.checkPool()
 		in.checkCutover()
 		in.checkRedisPorts()
 		in.checkWatches()
@@ -310,10 +311,11 @@ func (s *inspection) checkLost() {
 		if s.combined(n.Id) {
 			start, remove = startNode, fmt.Sprintf(`"seqctl nodes remove %s"`, n.Id)
 		}
-		s.add(Problem{
-			Kind: AllocLost, Node: n.Id, Command: start,
-			Why: "Its lease expired. Start it again or, if it is gone for good, run " + remove + ".",
-		}, "AllocSvr %s at %s is lost", n.Id, n.Addr)
+		why := "Its lease expired. Start it again or, if it is gone for good, run " + remove + "."
+		if terms.PoolOf(n.Id) != "" {
+			start, why = "seqctl nodes", "Its lease expired. The cluster forgets it five minutes after its sections have new owners. Check that the pool has enough members."
+		}
+		s.add(Problem{Kind: AllocLost, Node: n.Id, Command: start, Why: why}, "AllocSvr %s at %s is lost", n.Id, n.Addr)
 	}
 }
 

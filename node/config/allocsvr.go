@@ -58,12 +58,14 @@ type AllocSvr struct {
 	// AdminOnRPC is the parsed admin_on_rpc setting. It is nil if the setting is "auto".
 	AdminOnRPC *bool
 	adminOnRPC string
+	pool       pool
 }
 
 // Declare registers the settings as flags.
 func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.StringVar(&c.Cluster, "cluster", DefaultCluster, "name of the cluster")
-	fs.StringVar(&c.Node, "node", "", "name of this node, unique in the cluster")
+	fs.StringVar(&c.Node, "node", "", "name of this node, unique in the cluster (default in a pool: the machine's host name, up to its first dot)")
+	c.pool.declare(fs)
 	for _, e := range c.endpoints() {
 		e.declare(fs)
 	}
@@ -117,7 +119,7 @@ func (c *AllocSvr) Check(k *Keys) error {
 	add := func(errs ...error) { problems = append(problems, errs...) }
 	add(k.wrap("cluster", name(c.Cluster)))
 	add(checkAllowedHosts(k, c.HTTPAllowedHosts)...)
-	add(k.wrap("node", name(c.Node)))
+	add(c.joinPool(k))
 	for _, e := range c.endpoints() {
 		add(e.check(k)...)
 	}

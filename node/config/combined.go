@@ -55,8 +55,8 @@ func Load(args ...string) (*Combined, error) {
 // ListsPeers reports whether the setting peers is given, if only with this node.
 func (c *Combined) ListsPeers() bool { return len(c.peers) > 0 }
 
-// derivedKeys lists StoreSvr and AllocSvr settings that the combined binary fills in itself.
-var derivedKeys = []string{"node", "data", "peers", "bootstrap", "stores", "arena", "test-log-delay"}
+// derivedKeys lists StoreSvr and AllocSvr settings that the combined binary fills in itself, or has no use for.
+var derivedKeys = []string{"node", "data", "peers", "bootstrap", "stores", "arena", "test-log-delay", "pool", "pool-domain", "pool-host"}
 
 func isDerived(flag string) bool {
 	return slices.Contains(derivedKeys, flag) || strings.HasSuffix(flag, "-listen") || strings.HasSuffix(flag, "-advertise")

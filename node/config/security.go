@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // Security holds a node's TLS settings.
@@ -26,7 +27,7 @@ func (s *Security) declare(fs *pflag.FlagSet) {
 	fs.StringVar(&s.Files.Cert, "tls-cert", "", "this node's certificate file (see seqctl certs node); empty for no TLS")
 	fs.StringVar(&s.Files.Key, "tls-key", "", "private key file for the certificate")
 	fs.StringVar(&s.Files.CA, "tls-ca", "", "CA certificate file of the cluster")
-	fs.StringVar(&s.dir, "tls-dir", "", "directory with ca.crt, NODE.crt and NODE.key, as defaults for tls_ca, tls_cert and tls_key; relative to the configuration file")
+	fs.StringVar(&s.dir, "tls-dir", "", "directory with ca.crt, NODE.crt and NODE.key (in a pool, pool.crt and pool.key), as defaults for tls_ca, tls_cert and tls_key; relative to the configuration file")
 	fs.BoolVar(&s.Insecure, "insecure", false, "give full access to any client that connects; without it, a node reachable from other machines requires TLS")
 }
 
@@ -34,6 +35,9 @@ func (s *Security) declare(fs *pflag.FlagSet) {
 func (s *Security) locate(k *Keys, node string) error {
 	if err := k.absolutePaths("tls-dir"); err != nil || s.dir == "" {
 		return err
+	}
+	if terms.PoolOf(node) != "" {
+		node = PoolFiles
 	}
 	s.Files.CA = cmp.Or(s.Files.CA, filepath.Join(s.dir, "ca.crt"))
 	s.Files.Cert = cmp.Or(s.Files.Cert, filepath.Join(s.dir, node+".crt"))

@@ -124,7 +124,7 @@ func (svc *Service) addBackups(set *seqpb.SetStatus) {
 }
 
 func (svc *Service) report(m *state.Meta) *seqpb.NodeReport {
-	r := &seqpb.NodeReport{NextUsersVersion: svc.cfg.Guard.NextVersion()}
+	r := &seqpb.NodeReport{NextUsersVersion: svc.cfg.Guard.NextVersion(), HttpAddr: svc.cfg.Self.HTTPAddr}
 	disk := svc.group.Speeds().Disk
 	r.LogWriteUs, r.DiskSlow = uint64(disk.Typical.Microseconds()), disk.Slow
 	if disk.Stalled {

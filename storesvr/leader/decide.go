@@ -34,6 +34,7 @@ type load struct {
 	steps    []*seqpb.SpaceSteps
 	storeMS  float64
 	report   *seqpb.NodeReport
+	stopping bool
 	sections map[terms.Section]sectionLoad
 	// released lists the sections that the AllocSvr reports having given up, each with its
 	// ownership epoch. It is nil until the AllocSvr has given up all of its sections.
@@ -234,6 +235,7 @@ func (s *situation) placementInput() placement.Input {
 		in.Sessions = append(in.Sessions, placement.Session{
 			ID: ses.ID, Draining: s.meta.Draining[ses.Node], Leaving: ses.Leaving || s.releasing,
 			HoldOff: !s.force && s.holdOff(ses.Node), Contact: s.contact(ses.ID),
+			Stopping: s.loads[ses.ID] != nil && s.loads[ses.ID].stopping,
 		})
 	}
 	s.avoidUnreachable(in.Sessions)

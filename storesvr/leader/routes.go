@@ -108,7 +108,17 @@ func (s *Routes) GetRoutes(_ context.Context, q *seqpb.RoutesRequest) (*seqpb.Ro
 	if err == nil && t == nil {
 		err = status.Refusef(seqpb.Code_CODE_NOT_READY, "set %q is not bootstrapped yet, or has not heard of the set map", s.l.cfg.Set)
 	}
+	if err == nil {
+		t.Provisional = s.Provisional()
+	}
 	return t, err
+}
+
+// Provisional reports whether this store's Set is closed and knows no other. Such a cluster may have been formed by
+// stores without their volumes, so a client that starts from a store must not bind to it.
+func (s *Routes) Provisional() (provisional bool) {
+	err := s.l.group.Read(func(st *state.State) { provisional = st.Meta.Closed != "" && len(st.Meta.Published.Sets) <= 1 })
+	return provisional || err != nil
 }
 
 // WatchRoutes sends the whole route table and then each change, until the caller disconnects or the
@@ -121,8 +131,9 @@ func (s *Routes) WatchRoutes(q *seqpb.RoutesRequest, stream seqpb.Seq_WatchRoute
 		return status.Refusef(seqpb.Code_CODE_NOT_READY, "%v", raftnode.ErrStopping)
 	}
 	defer s.l.streams.Leave()
-	if !notify.Take(s.l.streamsN) {
-		return status.Refusef(seqpb.Code_CODE_BUSY, "%d streams are open, which is the limit", streamsMax)
+	// While no AllocSvr runs, all clients come here. They must leave room for the sessions of new AllocSvrs.
+	if len(s.l.streamsN) >= streamsMax/2 || !notify.Take(s.l.streamsN) {
+		return status.Refusef(seqpb.Code_CODE_BUSY, "%d streams are open, which is the limit", streamsMax/2)
 	}
 	defer func() { <-s.l.streamsN }()
 	known := routesKnown{}

@@ -120,7 +120,7 @@ func (l *Leader) Session(s seqpb.Store_SessionServer) error {
 	if err := l.checkHello(h.msg.Hello); err != nil {
 		return l.refuse(s, err)
 	}
-	if proven := access.From(ctx).Node; proven != "" && proven != h.msg.Hello.Node {
+	if proven := access.From(ctx).Node; !mayBeNamed(proven, h.msg.Hello.Node) {
 		return l.refuse(s, status.Invalidf("it claims to be %q, but its certificate names %q", h.msg.Hello.Node, proven))
 	}
 	if hearing {
@@ -143,6 +143,15 @@ func (l *Leader) Session(s seqpb.Store_SessionServer) error {
 	}
 	attached <- func(r received) { st.handle(ctx, r) }
 	return st.sendLoop(ctx, s)
+}
+
+// mayBeNamed reports whether a caller may register under a name. proven is the name in its certificate, or "" without
+// TLS. A pool's certificate is good for every member of that pool.
+func mayBeNamed(proven, name string) bool {
+	if pool := terms.PoolOf(proven); pool != "" {
+		return pool == terms.PoolOf(name)
+	}
+	return proven == "" || proven == name
 }
 
 func (l *Leader) refuse(s seqpb.Store_SessionServer, err error) error {
@@ -254,6 +263,9 @@ func (st *stream) heard(hb *seqpb.Heartbeat, at time.Duration) bool {
 	t.adopted[st.session] = st.incarnation
 	if ld := loadOf(hb, sections); ld != nil {
 		t.loads[st.session] = ld
+		if ld.stopping {
+			t.poke() // Handovers to this node need another target.
+		}
 	}
 	return true
 }
@@ -264,7 +276,7 @@ func loadOf(hb *seqpb.Heartbeat, sections uint32) *load {
 	if n > int(sections) || len(hb.SectionKeys) != n || len(hb.SectionRate) != n {
 		return nil
 	}
-	ld := &load{keys: hb.Keys, rate: hb.Rate, steps: hb.Steps, storeMS: hb.StoreMs, report: hb.Report, sections: make(map[terms.Section]sectionLoad, n)}
+	ld := &load{keys: hb.Keys, rate: hb.Rate, steps: hb.Steps, storeMS: hb.StoreMs, report: hb.Report, stopping: hb.Stopping, sections: make(map[terms.Section]sectionLoad, n)}
 	ld.released = releasedOf(hb, sections)
 	for i, s := range hb.Section {
 		ld.sections[terms.Section(s)] = sectionLoad{keys: hb.SectionKeys[i], rate: float64(hb.SectionRate[i])}

@@ -82,7 +82,9 @@ type term struct {
 	// silentStores holds the stores that the event log lists as unresponsive. Only the goroutine
 	// that makes the leader's decisions uses it.
 	silentStores map[string]bool
-	lastDecided  time.Duration
+	// goneSince holds when that goroutine first saw that a member of a pool was gone.
+	goneSince   map[string]time.Duration
+	lastDecided time.Duration
 	// directives is a counter that numbers the section assignment messages sent to AllocSvrs.
 	directives uint64
 	// minVersion is the lowest cluster version that a connecting AllocSvr must support.
@@ -120,7 +122,7 @@ func (l *Leader) beginTerm(bootstrap Bootstrap, duties []Duty) *term {
 		movedAt:  map[terms.Section]time.Duration{},
 
 		movedLoad: map[terms.Section]sectionLoad{}, silentStores: map[string]bool{}, failedProbes: map[string]bool{},
-		uncleanSince: map[uncleanEpoch]time.Duration{},
+		uncleanSince: map[uncleanEpoch]time.Duration{}, goneSince: map[string]time.Duration{},
 	}
 	t.log = l.log.With(zap.Uint64("term", t.number))
 	t.book.Bugs.SkipLeaderWait = l.cfg.Bugs.SkipLeaderWait
@@ -209,6 +211,9 @@ func (t *term) step() time.Duration {
 	d, next, err := t.decide()
 	if err == nil {
 		err = t.carryOut(&d)
+	}
+	if err == nil {
+		err = t.forgetMembers()
 	}
 	if err != nil {
 		if t.ctx.Err() == nil {
@@ -348,6 +353,9 @@ func (t *term) carryOut(d *decision) error {
 		if rep.Refusal == state.OK {
 			t.log.Info("session left", zap.Uint64("session", uint64(v.Session)))
 			t.l.cfg.Events.Note(state.Event{Kind: "node left", About: node})
+			t.mu.Lock()
+			delete(t.failedProbes, node)
+			t.mu.Unlock()
 			t.endSession(v.Session, &seqpb.SessionDown{Goodbye: &seqpb.Goodbye{}})
 		}
 	}

@@ -28,7 +28,10 @@ type Session struct {
 	// HoldOff means that the node was recently lost more than once (see Flaps). It receives
 	// sections only if no other node can.
 	HoldOff bool
-	Contact Contact
+	// Stopping means that the process will soon be leaving. It keeps its sections until then, and
+	// receives more only if no other node can.
+	Stopping bool
+	Contact  Contact
 }
 
 // Contact describes how responsive an AllocSvr is. Assigning a section to a dead one would make the
@@ -52,13 +55,13 @@ func (s *Session) rank() int {
 	if s.Contact != Heard {
 		return heldOff + int(s.Contact)
 	}
-	if s.HoldOff {
+	if s.HoldOff || s.Stopping {
 		return heldOff
 	}
 	return 0
 }
 
-// heldOff is the rank of a node that keeps failing. Healthy nodes receive sections before such a
+// heldOff is the rank of a node that keeps failing, or is about to stop. Healthy nodes receive sections before such a
 // node, and unresponsive nodes after it.
 const heldOff = 1
 
@@ -322,6 +325,9 @@ func (p *plan) retarget() {
 		to := p.lastOrLeast(s.Owner)
 		heir := p.byID[s.To]
 		stays := heir != nil && heir.eligible() && (heir.Contact != Silent || !p.heard)
+		if stays && heir.Stopping {
+			stays = slices.Contains(p.candidates, heir.ID)
+		}
 		if stays || to == s.To {
 			continue
 		}

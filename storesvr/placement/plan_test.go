@@ -329,3 +329,23 @@ func BenchmarkPlan(b *testing.B) {
 		Plan(c.in)
 	}
 }
+
+func TestStoppingNodeReceivesSectionsOnlyAsALastResort(t *testing.T) {
+	in := Input{
+		Sessions: []Session{{ID: 1, Leaving: true}, {ID: 2, Stopping: true}, {ID: 3}},
+		Sections: []Section{{Owner: 1}, {Owner: 1, Moving: true, To: 2}, {}, {Owner: 2}, {Owner: 3, Keys: 1e6}},
+	}
+	receivers := func() (to []terms.SessionID) {
+		for _, m := range Plan(in) {
+			to = append(to, m.To)
+		}
+		return to
+	}
+	if to := receivers(); !slices.Equal(to, []terms.SessionID{3, 3, 3}) {
+		t.Errorf("the sections go to %v", to)
+	}
+	in.Sessions, in.Sections = in.Sessions[:2], in.Sections[:4]
+	if to := receivers(); !slices.Equal(to, []terms.SessionID{2, 2}) {
+		t.Errorf("without another node, the sections go to %v", to)
+	}
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -99,10 +100,13 @@ func cancelReason(ctx context.Context, err error) error {
 var betweenNodes = map[string]bool{"Store": true, "Sets": true, "Peer": true}
 
 // requireNode rejects calls to node-to-node services from callers without a node certificate. The
-// check applies only if the port uses TLS or the connection is relayed.
+// check applies only if the port uses TLS or the connection is relayed. A pool may not call Sets, which is for stores.
 func (s *Server) requireNode(ctx context.Context, service string) error {
 	if betweenNodes[service] && (s.hasNodeCerts || ctx.Value(relayedKey{}) != nil) && access.From(ctx).Node == "" {
 		return status.Refusef(seqpb.Code_CODE_UNAUTHORIZED, "%s is for nodes of the cluster: the caller presented no node certificate", service)
+	}
+	if service == "Sets" && terms.PoolOf(access.From(ctx).Node) != "" {
+		return status.Refusef(seqpb.Code_CODE_UNAUTHORIZED, "Sets is for stores: the caller presented the certificate of a pool")
 	}
 	return nil
 }

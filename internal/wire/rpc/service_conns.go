@@ -7,6 +7,7 @@ import (
 
 	kitex "github.com/cloudwego/kitex/client"
 
+	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/control"
@@ -74,6 +75,7 @@ type StoreConn struct {
 
 // Store returns a client for the Store service at addr, which connects on first use.
 func (d Dialer) Store(addr string) (*StoreConn, error) {
+	d.TLS = certs.WithoutPools(d.TLS)
 	l, c, err := connect(d, addr, false, store.NewServiceInfo())
 	return &StoreConn{l, store.NewCalls(c)}, err
 }
@@ -128,6 +130,7 @@ type SetsConn struct {
 
 // Sets returns a client for the Sets service at addr, which connects on first use.
 func (d Dialer) Sets(addr string) (*SetsConn, error) {
+	d.TLS = certs.WithoutPools(d.TLS)
 	l, c, err := connect(d, addr, false, sets.NewServiceInfo())
 	return &SetsConn{l, sets.NewCalls(c)}, err
 }

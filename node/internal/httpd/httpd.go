@@ -36,7 +36,9 @@ type Config struct {
 	Ready func() error
 	// Collectors are the node's metrics. Those of the process, the Go runtime and the certificates are added.
 	Collectors []prometheus.Collector
-	Pprof      bool
+	// Targets, if not nil, lists the nodes that Prometheus should scrape.
+	Targets func(context.Context) ([]TargetGroup, error)
+	Pprof   bool
 	// Hosts lists the host names that requests for metrics and profiles may use.
 	Hosts Hosts
 	// Guard authorizes requests. If it is nil, all requests are allowed.
@@ -189,6 +191,7 @@ func routes(cfg Config, reg *prometheus.Registry) []route {
 			fmt.Fprintln(w, "ok")
 		}},
 		{"GET /metrics", cfg.Hosts.guard(promhttp.HandlerFor(reg, promhttp.HandlerOpts{MaxRequestsInFlight: 4}).ServeHTTP)},
+		{"GET /targets", cfg.Hosts.guard(serveTargets(cfg.Targets))},
 		{"GET /version", func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
 			_ = json.NewEncoder(w).Encode(buildinfo.Get())

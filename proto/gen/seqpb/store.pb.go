@@ -301,6 +301,9 @@ type Heartbeat struct {
 
 	// Only while it owns nothing: per section, the epoch in which it last owned it, or 0.
 	LastEpoch []uint64 `protobuf:"varint,15,rep,packed,name=last_epoch,proto3" json:"last_epoch,omitempty"`
+
+	// The process has begun to stop, and will send Leaving once its watches have moved.
+	Stopping bool `protobuf:"varint,16,opt,name=stopping,proto3" json:"stopping,omitempty"`
 }
 
 func (x *Heartbeat) Reset() { *x = Heartbeat{} }
@@ -400,6 +403,13 @@ func (x *Heartbeat) GetLastEpoch() []uint64 {
 	return nil
 }
 
+func (x *Heartbeat) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
 // NodeReport holds the health facts that only the node itself can observe.
 // The leader copies it into the status unchanged.
 type NodeReport struct {
@@ -481,6 +491,9 @@ type NodeReport struct {
 
 	// Store: it is the Raft leader, but does not act until it has listed the bucket; with the cause and the remedy.
 	WaitsForBucket string `protobuf:"bytes,120,opt,name=waits_for_bucket,proto3" json:"waits_for_bucket,omitempty"`
+
+	// The advertised address of a separate store's HTTP port.
+	HttpAddr string `protobuf:"bytes,140,opt,name=http_addr,proto3" json:"http_addr,omitempty"`
 }
 
 func (x *NodeReport) Reset() { *x = NodeReport{} }
@@ -702,6 +715,13 @@ func (x *NodeReport) GetDiskReserveBytes() uint64 {
 func (x *NodeReport) GetWaitsForBucket() string {
 	if x != nil {
 		return x.WaitsForBucket
+	}
+	return ""
+}
+
+func (x *NodeReport) GetHttpAddr() string {
+	if x != nil {
+		return x.HttpAddr
 	}
 	return ""
 }

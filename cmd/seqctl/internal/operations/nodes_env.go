@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/wire/nodeaddr"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -59,12 +60,14 @@ file of seqsvr init. A member that is down stays. seqsvr init --set gives the fi
 	}
 }
 
-// isMember reports whether a member has this client address. A node that is down is known only by
+// isMember reports whether a member or a pool has this address. A node that is down is known only by
 // its store's address.
 func isMember(status *answers.Status, server string) bool {
 	addr, err := nodeaddr.Parse(server)
 	return err == nil && slices.ContainsFunc(status.Sets, func(s answers.Set) bool {
-		return slices.ContainsFunc(s.Said.Stores, func(n *seqpb.StoreStatus) bool { return n.Addr == addr.Store() }) ||
-			slices.ContainsFunc(s.Said.Allocs, func(n *seqpb.AllocStatus) bool { return n.Addr == addr.String() })
+		return slices.ContainsFunc(s.Said.Stores, func(n *seqpb.StoreStatus) bool { return n.Addr == addr.Store() || n.Addr == server }) ||
+			slices.ContainsFunc(s.Said.Allocs, func(n *seqpb.AllocStatus) bool {
+				return n.Addr == addr.String() || terms.PoolOf(n.Id) == addr.Host
+			})
 	})
 }

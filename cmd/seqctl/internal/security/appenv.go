@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/app"
 	"github.com/seqsvr/seqsvr/internal/brief"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -22,7 +24,8 @@ type appEnv struct {
 	ca, clusterID string
 }
 
-// findAppEnv asks every Set for the addresses of its running AllocSvrs.
+// findAppEnv asks every Set for the addresses of its running AllocSvrs. The file must outlive them, so a pool's
+// common name stands for its members, and the Go SDK also gets the separate stores.
 func findAppEnv(ctx context.Context, a *app.App) (env appEnv, err error) {
 	scheme := "http://"
 	if a.Dialer.TLS != nil {
@@ -41,18 +44,25 @@ func findAppEnv(ctx context.Context, a *app.App) (env appEnv, err error) {
 		fmt.Fprintf(a.Err, "warning: the file lacks some nodes: %v\n", err)
 	}
 	env.clusterID = status.ClusterID
+	var stores []string
 	for _, set := range status.Sets {
 		for _, node := range set.Allocs {
 			if node.Addr != "" {
-				env.servers = append(env.servers, node.Addr)
+				env.servers = append(env.servers, lastingAddr(node.ID, node.Addr))
 			}
 			if node.HTTPAddr != "" {
-				env.urls = append(env.urls, scheme+node.HTTPAddr)
+				env.urls = append(env.urls, scheme+lastingAddr(node.ID, node.HTTPAddr))
+			}
+		}
+		for _, store := range set.Said.GetStores() {
+			sharesNode := func(n *seqpb.AllocStatus) bool { return n.Id == store.Id }
+			if store.Addr != "" && !slices.ContainsFunc(slices.Concat(set.Said.Allocs, set.Said.Lost), sharesNode) {
+				stores = append(stores, store.Addr)
 			}
 		}
 	}
 	slices.Sort(env.servers)
-	env.servers = slices.Compact(env.servers)
+	env.servers = append(slices.Compact(env.servers), stores...)
 	slices.Sort(env.urls)
 	env.urls = slices.Compact(env.urls)
 	if len(env.urls) == 0 {
@@ -63,6 +73,15 @@ func findAppEnv(ctx context.Context, a *app.App) (env appEnv, err error) {
 		return env, fmt.Errorf("--env cannot hold a quote or a line break, as in %q or %q: nothing was changed: move the CA file, or use --out", env.ca, env.urls)
 	}
 	return env, nil
+}
+
+// lastingAddr returns a node's address, or for a member of a pool, the same port at the pool's common name.
+func lastingAddr(node, addr string) string {
+	_, port, err := net.SplitHostPort(addr)
+	if pool := terms.PoolOf(node); pool != "" && err == nil {
+		return net.JoinHostPort(pool, port)
+	}
+	return addr
 }
 
 // file returns the variables, with the token, as the lines of an environment file.
