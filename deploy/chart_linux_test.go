@@ -4,11 +4,17 @@ import (
 	"fmt"
 	"net"
 	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/memory"
+	"github.com/spf13/pflag"
+
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/node/config"
 )
 
 // needChart prepares a test in which Helm reads the chart's sources.
@@ -39,6 +45,9 @@ func TestChartRefusesBadValues(t *testing.T) {
 		"insecure=true,extraEnv[0].name=SEQ_STOP_TIMEOUT,extraEnv[0].value=1h": "can take 3605 s",
 		"insecure=true,spaces={chat:exact}":                                    "spaces",
 		"insecure=true,spaces={c:name},config.spaces={c:name}":                 "keep one",
+		"insecure=true,pool.enabled=true,replicas=1,initialReplicas=1":         "initialReplicas of 3 or 5",
+		"insecure=true,pool.enabled=true,arenaMB=2048":                         "pool.resources.limits.memory is 2Gi",
+		"insecure=true,pool.enabled=true,pool.config.stores=a":                 "set by the chart",
 		"insecure=true,replica=5":                                              "replica",
 		"insecure=true,config.data=/tmp":                                       "config.data",
 		"tls.secretName=s,serviceMonitor.enabled=true":                         "tokenSecretName",
@@ -270,6 +279,8 @@ func TestChartPassesAPIServerValidation(t *testing.T) {
 		manifests = output(t, helmTemplate(values, "--skip-tests"))
 		must(t, kubectl(manifests, "apply", "--validate=strict", "--filename=-"))
 	}
+	pool := output(t, helmTemplate("tls.secretName=s,pool.enabled=true,pool.autoscaling.enabled=true", "--skip-tests"))
+	must(t, kubectl(pool, "apply", "--validate=strict", "--dry-run=server", "--filename=-"))
 	must(t, kubectl("", "create", "serviceaccount", "default"))
 	if kubectl(strings.ReplaceAll(manifests, "readinessProbe", "readyProbe"), "apply", "--validate=strict", "--filename=-") == nil {
 		t.Error("the API server accepts an unknown field")
@@ -287,5 +298,62 @@ func TestChartSpreadsPodsOverZonesWithoutRequiringAny(t *testing.T) {
 		if strings.Contains(constraint, "minDomains: 3") != (want == "DoNotSchedule") {
 			t.Errorf("with %q: want three zones exactly if they are required", values)
 		}
+	}
+}
+
+// renderedPool returns the objects of a release with separate tiers, by "KIND NAME".
+func renderedPool(t *testing.T, values string) map[string]string {
+	objects := map[string]string{}
+	for object := range strings.SplitSeq(output(t, helmTemplate("pool.enabled=true,"+values, "--namespace=chat")), "\n---\n") {
+		if m := regexp.MustCompile(`(?m)^kind: (\w+)\nmetadata:\n  name: "?([\w-]+)`).FindStringSubmatch(object); m != nil {
+			objects[m[1]+" "+m[2]] = object
+		}
+	}
+	return objects
+}
+
+func TestChartRunsSeparateTiers(t *testing.T) {
+	testenv.Slow(t)
+	needChart(t)
+	fixed := renderedPool(t, "tls.secretName=s,backupSecretName=bucket,config.cluster=prod,config.lease_ttl=3s,pool.config.max_n=5")
+	scaled := renderedPool(t, "insecure=true,pool.autoscaling.enabled=true,service.allSets=true")
+	const member, ofCluster = "app.kubernetes.io/name: seqsvr-pool", `"seqsvr/first-release":"seq"`
+	for _, c := range []struct {
+		object     string
+		has, lacks []string
+	}{
+		{fixed["StatefulSet seq"], []string{"command: [storesvr]", "volumeClaimTemplates", "bucket"}, []string{"arena", ofCluster}},
+		{fixed["Deployment seq-pool"], []string{"replicas: 2", "command: [allocsvr]", "key: pool.key", ofCluster}, []string{"/var/lib", "bucket", "requiredDuring"}},
+		{fixed["ConfigMap seq"], []string{"lease_ttl", "cluster: prod"}, []string{"max_n"}},
+		{fixed["ConfigMap seq-pool"], []string{"max_n", "cluster: prod", "pool: seq.chat.svc", "pool_domain: chat.pod"}, []string{"lease_ttl"}},
+		{fixed["ConfigMap seq-recover"], []string{"command: [storesvr]"}, nil},
+		{fixed["Service seq"], []string{member}, nil},
+		{fixed["PodDisruptionBudget seq"], []string{"maxUnavailable: 1"}, []string{member}},
+		{fixed["PodDisruptionBudget seq-pool"], []string{member}, nil},
+		{fixed["HorizontalPodAutoscaler seq-pool"], nil, []string{"kind"}},
+		{scaled["HorizontalPodAutoscaler seq-pool"], []string{"minReplicas: 2"}, nil},
+		{scaled["Deployment seq-pool"], []string{"kind"}, []string{"replicas"}},
+		{scaled["ConfigMap seq-pool"], []string{"insecure: true"}, []string{"pool_domain"}},
+	} {
+		for _, text := range slices.Concat(c.has, c.lacks) {
+			if want := slices.Contains(c.has, text); strings.Contains(c.object, text) != want {
+				t.Errorf("%q must be present: %v, in:\n%s", text, want, c.object)
+			}
+		}
+	}
+}
+
+func TestSeparateTiersAcceptTheChartsSettings(t *testing.T) {
+	testenv.Slow(t)
+	needChart(t)
+	objects := renderedPool(t, "tls.secretName=s,replicas=4,backupURL=s3://backups/chat,spaces={uid:uid}")
+	for file, settings := range map[string]interface {
+		Declare(*pflag.FlagSet)
+		Check(*config.Keys) error
+	}{"seq-0.yaml": &config.StoreSvr{}, "seq-3.yaml": &config.StoreSvr{}, "allocsvr.yaml": &config.AllocSvr{}} {
+		text := regexp.MustCompile(file + `: \|\n((    .*\n?)+)`).FindStringSubmatch(objects["ConfigMap seq"] + "\n" + objects["ConfigMap seq-pool"])[1]
+		keys := config.NewKeys(pflag.NewFlagSet("", pflag.ContinueOnError), settings.Declare)
+		must(t, keys.Load(write(t, filepath.Join(t.TempDir(), file), text), func(string) (string, bool) { return "", false }))
+		must(t, settings.Check(keys))
 	}
 }

@@ -63,6 +63,9 @@ func checkUpgrades(t *testing.T, kubeconfig string) {
 	if out, err := helm("upgrade", "image.tag=2"); err == nil || !strings.Contains(out, "up-0 is not ready") {
 		t.Fatalf("an upgrade while up-0 is down: %v\n%s", err, out)
 	}
+	if out, err := helm("upgrade", "image.tag=2,updateStrategy=OnDelete,pool.enabled=true"); err == nil || !strings.Contains(out, "full stop") {
+		t.Fatalf("a change to separate tiers: %v\n%s", err, out)
+	}
 	awaitImages("1 1 1")
 
 	succeeds("upgrade", "image.tag=2,updateStrategy=OnDelete")

@@ -8,7 +8,7 @@ LABEL org.opencontainers.image.title=seqsvr \
 
 # Empty /tmp and /var/lib/seqsvr. A new volume inherits their owner.
 COPY --chown=65532:65532 empty/ /
-COPY seqsvr seqctl /usr/bin/
+COPY seqsvr seqctl storesvr allocsvr /usr/bin/
 # Public CAs, for an import or cutover from a Redis server with TLS.
 COPY ca-certificates.crt /etc/ssl/certs/
 COPY seqsvr.yaml /etc/seqsvr/

@@ -10,8 +10,25 @@ replicas: 3
 # when installing, and never change it.
 initialReplicas: 3
 
+# Separate tiers: the pods above are then only stores, and a Deployment without volumes
+# runs the AllocSvrs. Set it when installing.
+pool:
+  enabled: false
+  # Ignored with autoscaling.
+  replicas: 2
+  # It needs the metrics server. cpuPercent is the target, as a share of the CPU request.
+  autoscaling: {enabled: false, minReplicas: 2, maxReplicas: 10, cpuPercent: 60}
+  # The memory limit must hold 4/3 of arenaMB, and 192 MiB more.
+  resources:
+    requests: {cpu: "1", memory: 2Gi}
+    limits: {memory: 2Gi}
+  # Settings of allocsvr. Those in config then go to storesvr, but cluster, log_level and log_format to both.
+  config: {}
+  # The DNS domain in which 10-0-0-5 names the pod at 10.0.0.5. With TLS, the default is NAMESPACE.pod.
+  domain: ""
+
 tls:
-  # A Secret with ca.crt, and POD.crt and POD.key for each pod.
+  # A Secret with ca.crt, and POD.crt and POD.key for each pod. A pool has pool.crt and pool.key.
   secretName: ""
 # Run without TLS and logins instead. Anyone who reaches a pod then has full access.
 insecure: false

@@ -1,5 +1,5 @@
-// The checker is the client pod of scripts/check-kubernetes. It takes numbers in the spaces conv and chat until
-// it is killed, and prints one line for each event:
+// The checker is the client pod of scripts/check-kubernetes. It takes numbers in the spaces that its arguments
+// name until it is killed, and prints one line for each event:
 //
 //	round N    every key has had its Nth call
 //	retry ...  a call failed, and is repeated with its request ID
@@ -29,7 +29,7 @@ func main() {
 	}
 	last := map[client.Key]int64{}
 	for round := 1; ; round++ {
-		for _, space := range []string{"conv", "chat"} {
+		for _, space := range os.Args[1:] {
 			for i := range keysPerSpace {
 				key := client.Name(space, fmt.Sprint("room-", i))
 				result := take(c, key)

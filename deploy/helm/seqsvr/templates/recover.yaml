@@ -21,6 +21,9 @@ data:
     spec:
       containers:
         - name: seqsvr
+          {{- if ($.Values.pool).enabled }}
+          command: [storesvr]
+          {{- end }}
           args: [recover, --no-start]
           env:
             - {name: SEQ_CONFIG, value: /etc/seqsvr/{{ $pod }}.yaml}

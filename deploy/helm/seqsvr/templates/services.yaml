@@ -1,3 +1,4 @@
+{{- $allocs := dict "member" (.Values.pool).enabled "Release" .Release }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,7 +10,7 @@ spec:
   {{- if .Values.service.allSets }}
   selector: {{- include "seqsvr.clusterSelector" . | nindent 4 }}
   {{- else }}
-  selector: {{- include "seqsvr.selector" . | nindent 4 }}
+  selector: {{- include "seqsvr.selector" $allocs | nindent 4 }}
   {{- end }}
   ports:
     - {name: client, port: 7100}
@@ -29,3 +30,19 @@ spec:
   selector: {{- include "seqsvr.selector" . | nindent 4 }}
   ports:
     - {name: http, port: 7180}
+{{- if and (.Values.pool).enabled .Values.serviceMonitor.enabled }}
+---
+# The ServiceMonitor finds the pool's pods through this Service, also while they are unready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-pool
+  labels: {{- include "seqsvr.labels" . | nindent 4 }}
+    app.kubernetes.io/component: nodes
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "seqsvr.selector" $allocs | nindent 4 }}
+  ports:
+    - {name: http, port: 7180}
+{{- end }}

@@ -1,7 +1,7 @@
 {{- /* "helm test" runs this pod, with the first node's certificate. The status takes no number. */}}
 {{- $servers := list }}
 {{- range until (int .Values.replicas) }}
-  {{- $servers = append $servers (printf "%s-%d.%s:7100" $.Release.Name . (include "seqsvr.domain" $)) }}
+  {{- $servers = append $servers (printf "%s-%d.%s:%d" $.Release.Name . (include "seqsvr.domain" $) (ternary 7100 7110 (empty ($.Values.pool).enabled))) }}
 {{- end }}
 apiVersion: v1
 kind: Pod
