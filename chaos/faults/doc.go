@@ -32,6 +32,8 @@ type Cluster interface {
 	Start(ctx context.Context, node string) error
 	// LoseMemory removes the arena of a dead AllocSvr.
 	LoseMemory(node string) error
+	// Replace makes a dead AllocSvr start as a new member of a pool. Cluster's methods still take its former name.
+	Replace(node string) error
 	// Pause and Continue are SIGSTOP and SIGCONT.
 	Pause(node string) error
 	Continue(node string) error

@@ -37,6 +37,7 @@ func (p *fakeCluster) Stores() []string                          { return []stri
 func (p *fakeCluster) Kill(n string) error                       { return p.note("kill", n) }
 func (p *fakeCluster) Stop(_ context.Context, n string) error    { return p.note("stop", n) }
 func (p *fakeCluster) LoseMemory(n string) error                 { return p.note("lose", n) }
+func (p *fakeCluster) Replace(n string) error                    { return p.note("replace", n) }
 func (p *fakeCluster) Pause(n string) error                      { return p.note("pause", n) }
 func (p *fakeCluster) Continue(n string) error                   { return p.note("continue", n) }
 func (p *fakeCluster) Drain(_ context.Context, n string) error   { return p.note("drain", n) }

@@ -33,6 +33,8 @@ var kinds = []kind{
 	{name: "drain", planned: true, target: anAlloc, inject: drain},
 	{name: "restart-alloc", planned: true, target: anAlloc, inject: restart},
 	{name: "restart-store", planned: true, target: aStore, inject: restart},
+	{name: "replace-alloc", planned: true, target: anAlloc, inject: replaceStopped},
+	{name: "replace-lost-alloc", losses: 1, target: anAlloc, inject: replaceKilled},
 	{name: "partition", losses: 1, target: allocOrLeader, inject: partition, skip: needsMachines},
 	{name: "power-loss", losses: 1, target: anAlloc, inject: powerLoss, skip: needsMachines},
 	{name: "power-loss-leader", losses: 1, target: anAllocAndItsLeader, inject: powerLoss, skip: needsMachines},
@@ -125,6 +127,30 @@ func loseAlloc(r *run, node string) error {
 		return err
 	}
 	notify.Pause(r.running, 2*r.c.LeaseTTL())
+	return r.c.Start(r.ctx, node)
+}
+
+func replaceStopped(r *run, node string) error {
+	if err := r.c.Stop(r.ctx, node); err != nil {
+		return err
+	}
+	return startSuccessor(r, node)
+}
+
+// replaceKilled starts the successor at once, so that it has the address of a node whose lease still runs.
+func replaceKilled(r *run, node string) error {
+	if err := r.c.Kill(node); err != nil {
+		return err
+	}
+	err := startSuccessor(r, node)
+	notify.Pause(r.running, 2*r.c.LeaseTTL())
+	return err
+}
+
+func startSuccessor(r *run, node string) error {
+	if err := r.c.Replace(node); err != nil {
+		return err
+	}
 	return r.c.Start(r.ctx, node)
 }
 

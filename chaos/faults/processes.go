@@ -63,6 +63,7 @@ func (c processes) LeaderOf(ctx context.Context, set string) (string, error) {
 
 func (c processes) Kill(node string) error       { return c.with(node, (*cluster.Process).Kill) }
 func (c processes) LoseMemory(node string) error { return c.with(node, (*cluster.Process).RemoveData) }
+func (c processes) Replace(node string) error    { return c.with(node, (*cluster.Process).Replace) }
 func (c processes) Pause(node string) error      { return c.with(node, (*cluster.Process).Pause) }
 func (c processes) Continue(node string) error   { return c.with(node, (*cluster.Process).Resume) }
 
@@ -87,11 +88,12 @@ func (c processes) ask(ctx context.Context, set string, call rpc.Attempt) error 
 
 func (c processes) Drain(ctx context.Context, node string) error {
 	done := false
-	call := rpc.ForwardStream((*rpc.AdminConn).Drain, &seqpb.DrainRequest{Node: node}, func(m *seqpb.DrainProgress) error {
-		done = m.Done
-		return nil
+	err := c.with(node, func(p *cluster.Process) error {
+		return c.ask(ctx, p.Set, rpc.ForwardStream((*rpc.AdminConn).Drain, &seqpb.DrainRequest{Node: p.NodeName()}, func(m *seqpb.DrainProgress) error {
+			done = m.Done
+			return nil
+		}))
 	})
-	err := c.with(node, func(p *cluster.Process) error { return c.ask(ctx, p.Set, call) })
 	if err == nil && !done {
 		return fmt.Errorf("the drain of %s has not finished", node)
 	}
@@ -99,6 +101,7 @@ func (c processes) Drain(ctx context.Context, node string) error {
 }
 
 func (c processes) Undrain(ctx context.Context, node string) error {
-	call := rpc.ForwardUnary(new(*seqpb.UndrainReply), (*rpc.AdminConn).Undrain, &seqpb.DrainRequest{Node: node})
-	return c.with(node, func(p *cluster.Process) error { return c.ask(ctx, p.Set, call) })
+	return c.with(node, func(p *cluster.Process) error {
+		return c.ask(ctx, p.Set, rpc.ForwardUnary(new(*seqpb.UndrainReply), (*rpc.AdminConn).Undrain, &seqpb.DrainRequest{Node: p.NodeName()}))
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,10 +14,11 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/child"
 )
 
-// Process is a node that runs as a child process. Its ID is the node's name.
+// Process is a node that runs as a child process. Its ID is the node's first name.
 type Process struct {
 	child.Process
 	// Program is the node's binary (storesvr or allocsvr), and Set the name of its Set.
@@ -31,6 +33,8 @@ type Process struct {
 	opts       *ProcessOptions
 	configPath string
 	settings   map[string]string
+	// replacements counts the calls of Replace.
+	replacements int
 }
 
 const termTimeout = 30 * time.Second
@@ -115,6 +119,24 @@ func (m *Process) RemoveData() error {
 	}
 	return errors.Join(os.RemoveAll(m.ArenaPath), os.RemoveAll(m.DataDir))
 }
+
+// testPool is the common name of the pool that replaced AllocSvrs join. Nothing resolves it.
+const testPool = "pool.test"
+
+// Replace makes a stopped AllocSvr a new member of a pool, with no data and a new name. It keeps its ID and its addresses.
+func (m *Process) Replace() error {
+	if err := m.RemoveData(); err != nil {
+		return err
+	}
+	m.replacements++
+	m.settings["node"] = terms.MemberName(fmt.Sprintf("%s-%d", m.ID, m.replacements), testPool)
+	m.settings["pool"] = testPool
+	m.settings["pool_host"], _, _ = net.SplitHostPort(m.RPCAddr)
+	return nil
+}
+
+// NodeName returns the name under which the cluster knows the node.
+func (m *Process) NodeName() string { return m.settings["node"] }
 
 func (m *Process) end() {
 	_ = m.Resume()
