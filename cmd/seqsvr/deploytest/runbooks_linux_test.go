@@ -125,7 +125,7 @@ func TestOldMachinesStopAfterARecoveryOnANewOne(t *testing.T) {
 		}
 		n.nodes = nil
 		n.follow(n.blocksOf("recovery", "On new machines"))
-		n.run(asAdmin + "seqctl --server 10.0.0.4 --timeout 30s alloc 42")
+		n.run(asAdmin + "seqctl --timeout 30s alloc 42")
 
 		// Nothing in their settings or data names the new machine.
 		for i, p := range old {
