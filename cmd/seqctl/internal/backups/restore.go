@@ -37,7 +37,7 @@ type restoring struct {
 	margin     recovery.MarginFlag
 	yes, merge bool
 	exclude    recovery.Exclusions
-	// files are the backups, newest first, and made is the time of the oldest.
+	// files are the backups, newest first, and the margin covers the growth since made.
 	files []*recovery.Copy
 	made  time.Time
 	// spaces has the cluster's spaces, followed by those to add.
@@ -57,7 +57,7 @@ Each key advances to its highest number in the backup plus the restore margin, w
 covers numbers issued since. Counters never decrease, so the command can be repeated.
 The cluster keeps its users. Take a new backup afterwards.
 
-FILE can be a folder, or the s3:// URL of a backup or folder. Newer backups of the same Set that
+FILE can be a folder, or the s3:// URL of a backup or folder. Backups of the same Set that
 lie next to a given one (*.seqbackup*) are imported too. The command refuses while one of those is
 unreadable, unless --exclude names it. If a folder has the backups of several clusters, name a file.
 
@@ -95,7 +95,7 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 		return err
 	}
 	survey.WarnOfUnmatched()
-	if r.files, err = survey.ReadForImport(ctx, os.TempDir()); err != nil {
+	if r.files, r.made, err = survey.ReadForImport(ctx, os.TempDir()); err != nil {
 		return err
 	}
 	if err := r.matchSpaces(table.Spaces); err != nil {
@@ -130,7 +130,7 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	return nil
 }
 
-// setMargin lists the files, and announces the margin that covers the oldest of them.
+// setMargin lists the files, and announces the margin.
 func (r *restoring) setMargin(sets []answers.Set) error {
 	peak := peakRate(sets)
 	var checksums []string
@@ -140,9 +140,6 @@ func (r *restoring) setMargin(sets []answers.Set) error {
 		}
 		fmt.Fprintf(r.Err, "restoring %s: Set %s of %s, as of %s\n", c.Name, c.Set, c.Whose(), c.Made.Format(time.RFC3339))
 		r.Keys, checksums, peak = r.Keys+c.Keys, append(checksums, c.Checksum), max(peak, c.PeakRate())
-		if !c.Made.IsZero() {
-			r.made = c.Made
-		}
 	}
 	age, err := recovery.AgeOf(r.made, latestClock(sets))
 	if err != nil && r.margin == 0 {
