@@ -317,16 +317,17 @@ func TestChartRunsSeparateTiers(t *testing.T) {
 	needChart(t)
 	fixed := renderedPool(t, "tls.secretName=s,backupSecretName=bucket,config.cluster=prod,config.lease_ttl=3s,pool.config.max_n=5")
 	scaled := renderedPool(t, "insecure=true,pool.autoscaling.enabled=true,service.allSets=true")
+	const withFile = "--config, $(SEQ_CONFIG)" // Only seqsvr reads that variable by itself.
 	const member, ofCluster = "app.kubernetes.io/name: seqsvr-pool", `"seqsvr/first-release":"seq"`
 	for _, c := range []struct {
 		object     string
 		has, lacks []string
 	}{
-		{fixed["StatefulSet seq"], []string{"command: [storesvr]", "volumeClaimTemplates", "bucket"}, []string{"arena", ofCluster}},
-		{fixed["Deployment seq-pool"], []string{"replicas: 2", "command: [allocsvr]", "key: pool.key", ofCluster}, []string{"/var/lib", "bucket", "requiredDuring"}},
+		{fixed["StatefulSet seq"], []string{"command: [storesvr]", withFile, "volumeClaimTemplates", "bucket"}, []string{"arena", ofCluster}},
+		{fixed["Deployment seq-pool"], []string{"replicas: 2", "command: [allocsvr]", withFile, "key: pool.key", ofCluster}, []string{"/var/lib", "bucket", "requiredDuring"}},
 		{fixed["ConfigMap seq"], []string{"lease_ttl", "cluster: prod"}, []string{"max_n"}},
 		{fixed["ConfigMap seq-pool"], []string{"max_n", "cluster: prod", "pool: seq.chat.svc", "pool_domain: chat.pod"}, []string{"lease_ttl"}},
-		{fixed["ConfigMap seq-recover"], []string{"command: [storesvr]"}, nil},
+		{fixed["ConfigMap seq-recover"], []string{"command: [storesvr]", withFile}, nil},
 		{fixed["Service seq"], []string{member}, nil},
 		{fixed["PodDisruptionBudget seq"], []string{"maxUnavailable: 1"}, []string{member}},
 		{fixed["PodDisruptionBudget seq-pool"], []string{member}, nil},

@@ -108,10 +108,12 @@ spec:
     - name: seqsvr
       {{- if .member }}
       command: [allocsvr]
+      args: [--config, $(SEQ_CONFIG)]
       {{- else if $hasAlloc }}
       args: [run]
       {{- else }}
       command: [storesvr]
+      args: [--config, $(SEQ_CONFIG)]
       {{- end }}
       env:
         {{- if .member }}

@@ -23,8 +23,10 @@ data:
         - name: seqsvr
           {{- if ($.Values.pool).enabled }}
           command: [storesvr]
-          {{- end }}
+          args: [recover, --config, $(SEQ_CONFIG), --no-start]
+          {{- else }}
           args: [recover, --no-start]
+          {{- end }}
           env:
             - {name: SEQ_CONFIG, value: /etc/seqsvr/{{ $pod }}.yaml}
             {{- range $.Values.extraEnv }}
