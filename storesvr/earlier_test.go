@@ -157,6 +157,9 @@ func TestIgnoredBootstrapSettingsAreLogged(t *testing.T) {
 func TestFirstSetStartsClosedIfAnyStoreMayHaveLostData(t *testing.T) {
 	for doubting, wantClosed := range map[string]bool{"": false, "n1": true, "n3": true} {
 		simulate(t, 3, func(c *Config) { c.MayHaveLostData, c.ClusterID = c.ID == doubting, "chosen" }, func(t *testing.T, g *group) {
+			if routes, err := g.leader().Leader().Routes().GetRoutes(t.Context(), &seqpb.RoutesRequest{}); err != nil || routes.Provisional != wantClosed {
+				t.Errorf("%q may have lost data, and the routes are provisional: %v, %v", doubting, routes.GetProvisional(), err)
+			}
 			if id := metaOf(t, g.leader()).Genesis.ClusterID; (id == "chosen") == wantClosed {
 				t.Errorf("%q may have lost data, and the cluster has the ID %s", doubting, id)
 			}
