@@ -312,6 +312,16 @@ func (m *team) check(p *phone, last map[string]int64) (err error) {
 	return err
 }
 
+// The random histories rarely have a device that is connected, but so slow that a purge overtakes it.
+func TestDeviceForgetsARoomWhoseChangesWerePurged(t *testing.T) {
+	a := changes.NewAccount("ann")
+	a.Receive("lobby", msglog.Page{Messages: []msglog.Message{{Seq: 1, Body: []byte("deleted by row 2")}}, Cursor: 1})
+	a.Receive("lobby", msglog.Page{Purged: true, Cursor: 2})
+	if screen := a.Rooms["lobby"].Screen(); len(screen) > 0 || a.Cursors["lobby"] != 0 {
+		t.Errorf("the device shows %v, and has the cursors %v", screen, a.Cursors)
+	}
+}
+
 // queryCounter counts the queries whose text contains "kind IN", which only that of the membership does.
 type queryCounter struct{ atomic.Int64 }
 
