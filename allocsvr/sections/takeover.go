@@ -120,10 +120,8 @@ func (o *takeovers) run(ctx context.Context) {
 func (o *takeovers) takeOver(ctx context.Context, secs epochs) {
 	spaces := slices.DeleteFunc(slices.Clone(o.t.Spaces().All()), func(sp terms.Space) bool { return sp.Exact })
 	began := time.Now()
-	for _, sp := range spaces {
-		if o.grant(ctx, secs, sp.ID) != nil {
-			return
-		}
+	if o.grant(ctx, secs, spaces) != nil {
+		return
 	}
 	for _, sp := range spaces {
 		keys, err := o.loadSpace(ctx, secs, sp.ID)
@@ -138,15 +136,18 @@ func (o *takeovers) takeOver(ctx context.Context, secs epochs) {
 	}
 }
 
-// grant commits the takeover of one space. After a refusal, the scan simply finds no counters.
-func (o *takeovers) grant(ctx context.Context, secs epochs, space terms.SpaceID) error {
-	key := terms.Key{Space: space}
-	step := min(grantStep, o.t.Spaces().of(key).Least())
-	answers := make(chan error, len(secs))
+// grant commits the takeovers of all spaces together, so that no space waits for the commits of the others. After a
+// refusal, the scan simply finds no counters.
+func (o *takeovers) grant(ctx context.Context, secs epochs, spaces []terms.Space) error {
+	answers := make(chan error, len(secs)*len(spaces))
 	var items []storelink.Item
-	for _, no := range slices.Sorted(maps.Keys(secs)) {
-		op := state.Op{Kind: state.OpTakeOver, Section: no, Epoch: secs[no], Key: key, Step: step}
-		items = append(items, &takeoverItem{t: o.t, op: op, answers: answers})
+	for _, sp := range spaces {
+		key := terms.Key{Space: sp.ID}
+		step := min(grantStep, o.t.Spaces().of(key).Least())
+		for _, no := range slices.Sorted(maps.Keys(secs)) {
+			op := state.Op{Kind: state.OpTakeOver, Section: no, Epoch: secs[no], Key: key, Step: step}
+			items = append(items, &takeoverItem{t: o.t, op: op, answers: answers})
+		}
 	}
 	err := o.t.cfg.Queue.Submit(storelink.Release, items...)
 	for left := len(items); left > 0 && err == nil; left-- {
