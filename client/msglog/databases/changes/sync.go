@@ -33,6 +33,9 @@ func Sync(ctx context.Context, numbers *client.Client, log *msglog.Log, space st
 		differences, err := numbers.Diff(ctx, marks)
 		failures, marks = errors.Join(failures, err), nil
 		for _, d := range differences {
+			if d.Err != nil { // The error of Diff has reported it.
+				continue
+			}
 			room := d.Key.Text()
 			page, err := places[room].read(ctx, log, d)
 			failures = errors.Join(failures, err)
@@ -50,7 +53,7 @@ func Sync(ctx context.Context, numbers *client.Client, log *msglog.Log, space st
 // read returns the next page, or an empty one without a query if there is no news.
 func (p *Place) read(ctx context.Context, log *msglog.Log, d client.Difference) (page msglog.Page, err error) {
 	began, knownGap := time.Now(), d.Current == p.GapEnd
-	if d.Err != nil || d.Missing == 0 || knownGap && (p.ReadAgain.IsZero() || began.Before(p.ReadAgain)) {
+	if d.Missing == 0 || knownGap && (p.ReadAgain.IsZero() || began.Before(p.ReadAgain)) {
 		return page, nil
 	}
 	if d.InHoles >= 0 && d.InHoles < d.Missing { // A number was issued. Follow waits for its message, or voids it.
