@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/fake"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/wire/frames"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -139,8 +140,9 @@ func TestRoutesArePushedForEachFollowedSet(t *testing.T) {
 func TestTroubleInOneSetLeavesTheRoutesOfAnother(t *testing.T) {
 	for name, trouble := range map[string]func(*fakeCluster){
 		"NotOwner": func(f *fakeCluster) {
-			f.nodes["b:1"].hint = new("")
-			f.assign(f.SectionOf("uid", fmt.Sprint(inS2)), "")
+			f.Fails = func(*fake.Node, string, *seqpb.Failure) *seqpb.Failure {
+				return &seqpb.Failure{Code: seqpb.Code_CODE_NOT_OWNER}
+			}
 		},
 		"Conflict": func(f *fakeCluster) {
 			f.Version++

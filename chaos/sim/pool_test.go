@@ -185,19 +185,14 @@ func TestSectionsAreNotHandedToAStoppingNode(t *testing.T) {
 			}
 			return n
 		}
-		ctx, cancel := context.WithCancel(context.Background())
-		defer cancel()
 		slow := p.ownerOf(0)
-		request := &seqpb.WatchKeysRequest{Space: "uid", Uids: []uint64{0}, Editable: true, Resumable: true}
-		conn, err := network.Transport{Net: p.net, From: p.from}.Dial(rpcAddr(slow), ownClusterID)
-		testenv.Must(p.t, err)
-		stream, err := conn.WatchKeys(ctx, request)
-		testenv.Must(p.t, err)
-		_, err = stream.Recv()
-		testenv.Must(p.t, err)
+		// The simulated network has no streams that a client can move, so the test counts one itself.
+		_, endWatch := p.allocs[slow].server.PipelineConfig().WatchHandover.Enter()
+		defer endWatch()
 		before := sectionsOf(slow)
 
 		p.background(func() { p.stopAlloc(slow) })
+		time.Sleep(50 * time.Millisecond) // The leader needs one message to learn of the stop.
 		p.background(func() { p.stopAlloc(p.other(slow)) })
 		most := before
 		for range 500 {
