@@ -293,9 +293,10 @@ func (r *routes) candidates(set string) (addrs []string) {
 		if set == "" || set == s.Name {
 			addrs = append(addrs, nodesOf(s)...)
 		}
-		if set == s.Name {
+		switch set {
+		case s.Name:
 			more = s.Stores
-		} else if set == "" { // They know where a Set has been recovered, if all its nodes and the seeds are gone.
+		case "": // They know where a Set has been recovered, if all its nodes and the seeds are gone.
 			more = slices.Concat(more, s.Stores)
 		}
 	}
