@@ -53,6 +53,10 @@ func (r sqlRoom) followMany() {
 	// Beyond the limits of a call, conversations get empty pages.
 	r.exec("SELECT msglog_append('large', 1, 'm', repeat('x', 5000000)::bytea)")
 	r.followsMany("'{large,large,large}', '{0,0,0}', '{1,1,1}', '{0,0,0}'", "(large,1,.,1) (large,1,.,1) (large,0,.,)")
+	// Those without a time must not look like an empty gap, which a gateway stops reading.
+	r.followsMany("'{large,large,large}', '{0,0,0}', '{1,1,1}', '{NULL,NULL,NULL}'", "(large,1,.,1) (large,1,.,1) (large,0,waiting.,)")
+	r.yields(`(SELECT count(*) FILTER (WHERE waiting) FROM msglog_follow_many(array_fill('p'::text, '{15000}'),
+		array_fill(0, '{15000}'), array_fill(1, '{15000}'), array_fill(NULL::float8, '{15000}')))`, "(10000)")
 	const repeated = `(SELECT count(seq), count(*) - count(seq) FROM msglog_follow_many(array_fill($1::text, $2::int[]),
 		array_fill(0, $2), array_fill(1, $2), array_fill(0, $2)))`
 	r.yields(repeated, "(5000,10000)", "p", "{15000}")

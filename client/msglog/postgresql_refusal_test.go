@@ -94,6 +94,10 @@ func (r sqlRoom) columnsAtInsert() {
 	r.yields(`msglog_append_rows('{d,d}', '{1,2}', '{m1,m2}', '{"",""}', `+owns+")", "(d,stored,1) (d,stored,2)")
 	r.yields(`(SELECT conversation, seq, "user", target, shard FROM messages ORDER BY 1, 2)`,
 		"(a,1,ann,,7) (a,2,bo,1,7) (a,3,,,7) (a,4,,,7) (a,5,bo,2,7) (b,1,bo,1,7) (c,1,bo,,7) (d,1,ann,,7) (d,2,bo,2,7)")
+	// A row that omits a column gets its default, whatever the other rows of its batch have.
+	r.yields(`msglog_append_rows('{e,e,e}', '{1,2,3}', '{m1,m1,m2}', '{"","",""}',
+		ARRAY['{"user": "bo", "shard": 1}', '{"user": "bo", "shard": 1}', '{"user": "bo"}']::jsonb[])`, "(e,stored,1) (e,duplicate,1) (e,stored,3)")
+	r.yields("(SELECT shard FROM messages WHERE conversation = 'e' ORDER BY seq)", "(1) (7) (7)")
 	for own, want := range map[string]string{
 		`{"user": "eve"}`: "only_members", `{"seq": 9}`: "fills the column seq", `[]`: "a JSON object", `{"x) --": 1}`: "does not exist",
 	} {
