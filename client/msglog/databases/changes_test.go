@@ -320,3 +320,28 @@ func TestSyncEndsAfterAGapAndSkipsNoLateMessage(t *testing.T) {
 	must(t, err)
 	syncs("idle/b")
 }
+
+func TestSyncEndsInARoomThatAlwaysHasAMessageUnderWay(t *testing.T) {
+	d, numbers := startSQLite(t), clienttest.Start(t, 1).Client(t, client.WithBudget(testTimeout))
+	ctx, server := startChangesWith(t, d, numbers)
+	db, key := d.Open(t), client.Name("conv", "busy")
+	_, err := numbers.Alloc(ctx, key)
+	must(t, err)
+	stored := 0
+	storeAndTakeNext := func() {
+		stored++
+		logtest.Exec(t, db, fmt.Sprintf("INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES ('busy', %d, %[1]d, 0, 'm%[1]d')", stored))
+		_, err := numbers.Alloc(ctx, key)
+		must(t, err)
+	}
+	storeAndTakeNext()
+	place := &changes.Place{}
+	must(t, changes.Sync(ctx, numbers, server.Log, "conv", map[string]*changes.Place{"busy": place}, func(string, msglog.Page) {
+		if stored < 10 {
+			storeAndTakeNext()
+		}
+	}))
+	if place.Cursor != 2 {
+		t.Errorf("the call began when the counter was 2, and has read up to %d", place.Cursor)
+	}
+}

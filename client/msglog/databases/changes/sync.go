@@ -1,6 +1,7 @@
 package changes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -29,6 +30,7 @@ func Sync(ctx context.Context, numbers *client.Client, log *msglog.Log, space st
 	for room, p := range places {
 		marks = append(marks, client.Mark{Key: client.In(space, room), Last: p.Cursor})
 	}
+	ends := map[string]int64{} // A busy room may never be without news, so the call ends at the first number that it learns.
 	for len(marks) > 0 {
 		differences, err := numbers.Diff(ctx, marks)
 		failures, marks = errors.Join(failures, err), nil
@@ -42,7 +44,8 @@ func Sync(ctx context.Context, numbers *client.Client, log *msglog.Log, space st
 			if len(page.Messages) > 0 || page.Purged {
 				send(room, page)
 			}
-			if page.Cursor > d.Last && page.Cursor < d.Current {
+			ends[room] = cmp.Or(ends[room], d.Current)
+			if page.Cursor > d.Last && page.Cursor < ends[room] {
 				marks = append(marks, client.Mark{Key: d.Key, Last: page.Cursor})
 			}
 		}
