@@ -32,6 +32,7 @@ const (
 
 // These are error numbers of MySQL and MariaDB.
 const (
+	mysqlAmbiguous   = 1052 // A query's column could be that of several tables.
 	mysqlLockTimeout = 1205
 	mysqlReadOnly    = 1290
 	mysqlLockedNow   = 3572 // NOWAIT has met a lock.
@@ -144,6 +145,8 @@ func blamesRow(err error) bool {
 		// SQLite's general code has bad data and wrong names. It compiles all triggers with the insert, so a wrong name fails a void too.
 		return slices.Contains([]int{sqliteError, sqliteTooBig, sqliteConstraint, sqliteMismatch}, c.number)
 	case c.routine == "ExecFindPartition", c.state == "2200H": // A missing partition and an exhausted sequence have a row's state.
+		return false
+	case c.number == mysqlAmbiguous: // So has this fault of a trigger's query.
 		return false
 	case c.routine == "exec_stmt_raise": // A trigger may choose any state.
 		return true

@@ -72,6 +72,7 @@ func TestOnlyKnownCodesBlameARow(t *testing.T) {
 		false: {
 			state("42P01", ""), state("42501", "aclcheck_error"), state("23514", "ExecFindPartition"), state("2200H", ""), state("XX000", ""),
 			state("53100", "exec_stmt_raise"), mysql(3, "HY000"), mysql(1026, "HY000"), mysql(1526, "HY000"), mysql(20, "HY000"), sqliteFieldError{io.EOF, 13}, io.EOF,
+			mysql(1052, "23000"),
 		},
 	} {
 		for _, err := range errs {
