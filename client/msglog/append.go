@@ -59,9 +59,10 @@ func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) 
 
 // AppendWith is like Append, but also runs a callback in the transaction that stores the message,
 // for example to write an outbox row. If the callback fails, nothing is stored. The callback is not
-// called for a duplicate, and is called again if the commit fails. Keep it short, because the
-// conversation's readers wait for it. It must not append, because it could wait for itself. Give ctx a
-// deadline, so that the database ends the transaction even if this process freezes.
+// called for a duplicate, and is called again if the commit fails, or once if it ends over 30 s after the
+// allocation. Keep it short, because the conversation's readers wait for it. It must not append, because it
+// could wait for itself. Give ctx a deadline, so that the database ends the transaction even if this process
+// freezes.
 //
 // The caller cannot supply its own transaction. The Log needs to roll back when it retries, and
 // needs to see the latest commits.

@@ -12,8 +12,8 @@ import (
 // gap, because no reader has to pass it until a row follows, and the writer of that row voids it.
 //
 // A writer may still hold a number inside the gap, and no report will announce its row. The Gateway therefore reads
-// the conversation twice more, the last time after lateMax, and then rests until the next report. A Log begins no
-// commit of a number that it has held for half of lateMax, so its messages arrive before that last read.
+// the conversation twice more, the last time after lateMax, and then rests until the next report. A Log gives up
+// a number that it has held for half of lateMax, so its messages arrive before that last read.
 //
 // Any other absent number is still voided. A retry of its message gets the same number however late it comes, and
 // only the void makes it take a new one, which the watch reports.
