@@ -69,6 +69,23 @@ func TestLeaderRejectsDuplicateAllocSvrName(t *testing.T) {
 	})
 }
 
+func TestMemberKeepsItsNameWhileItIsDisconnected(t *testing.T) {
+	simulate(t, 1, nil, func(t *testing.T, g *group) {
+		const name = "m1@pool.example"
+		a := g.attach(hello(name))
+		testenv.Eventually(t, testTTL, "the sections", func() bool { return a.owned() == 16 })
+		a.crash()
+		time.Sleep(testTTL / 10)
+		if twin := g.attach(hello(name)); twin.refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NODE_IN_USE {
+			t.Fatalf("a second session got the name: %v %v", twin.welcome, twin.refusal)
+		}
+		time.Sleep(2 * testTTL)
+		if successor := g.attach(hello(name)); successor.welcome == nil {
+			t.Fatalf("the name is taken after the lease: %v", successor.refusal)
+		}
+	})
+}
+
 func TestLeaderRejectsInvalidSessionHandshake(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		for name, c := range map[string]struct {

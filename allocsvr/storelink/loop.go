@@ -179,6 +179,8 @@ func (l *loop) execute(acts []action) {
 			l.s.cfg.Handler.Ended()
 		case refused:
 			l.s.cfg.Handler.Refused(a.err)
+		case nameTaken:
+			l.s.log.Warn("waiting for this node's name to become free", zap.String("reason", a.message))
 		case checkBootstrapIDs:
 			notify.Ring(l.s.recheckBootstrap)
 		case outlived:

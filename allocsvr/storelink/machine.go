@@ -67,6 +67,8 @@ type (
 	// Report that the node has given up all its sections and the session is over.
 	ended   struct{}
 	refused struct{ err *RefusedError }
+	// Log that the leader has begun to refuse this node, because another session has its name.
+	nameTaken struct{ message string }
 	// Poll all stores for their bootstrap IDs, because one store rejected this node's cluster ID or
 	// bootstrap ID.
 	checkBootstrapIDs struct{}
@@ -113,6 +115,13 @@ const (
 // declinePause is the time that the leader of a Set below state.MinVersion gets to end the declined session.
 const declinePause = time.Second
 
+// A name is taken for one lease after its holder has died. If the refusals go on for nameWait, with no pause
+// of namePause, another process is using the name.
+const (
+	nameWait  = 30 * time.Second
+	namePause = 5 * time.Second
+)
+
 // machine is the session's state machine. It does no I/O and is not safe for concurrent use.
 type machine struct {
 	peer   Peer
@@ -155,6 +164,8 @@ type machine struct {
 	gotRefusal bool
 	// tooOld says why the last handshake was declined.
 	tooOld error
+	// takenSince is when the refusals for a taken name began. One after takenUntil begins them anew.
+	takenSince, takenUntil time.Duration
 
 	bugs       lease.Bugs
 	ttl, every time.Duration
@@ -542,6 +553,23 @@ func (m *machine) refusal(now time.Duration, r *seqpb.Refusal) []action {
 			return append(m.leaveStream(now), checkBootstrapIDs{})
 		}
 		return append([]action{refused{err: err}}, m.leaveStream(now)...)
+	case seqpb.RefusalCode_REFUSAL_NODE_IN_USE:
+		return append(m.nameInUse(now, r), m.leaveStream(now)...)
 	}
 	return m.leaveStream(now)
+}
+
+// nameInUse makes a member of a pool give up if its name stays taken. It advertises the same address as the name's
+// holder. If that address leads here, this process would answer the leader's probes, and then refuse the holder's calls.
+func (m *machine) nameInUse(now time.Duration, r *seqpb.Refusal) []action {
+	first := now >= m.takenUntil
+	m.takenUntil = now + namePause
+	switch {
+	case first:
+		m.takenSince = now
+		return []action{nameTaken{message: r.Message}}
+	case now-m.takenSince >= nameWait && terms.PoolOf(m.peer.Node) != "":
+		return []action{refused{err: &RefusedError{Addr: m.addr, Code: r.Code, Message: r.Message}}}
+	}
+	return nil
 }

@@ -2,6 +2,7 @@ package storelink
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -111,6 +112,28 @@ func TestSessionFollowsRedirectToLeader(t *testing.T) {
 	p.expect(p.refuse(notLeader, "s3"), "disconnect, connect s3")
 	p.expect(p.opened(), "hello 0/0")
 	p.expect(p.welcome(7, 1), "leased, welcomed, beat 1")
+}
+
+func TestOnlyAMemberGivesUpWhenItsNameStaysTaken(t *testing.T) {
+	for node, last := range map[string]string{"a1": "", "m1@pool.example": "refused"} {
+		p := newHarness(t, Identity{})
+		p.m.peer.Node = node
+		p.start()
+		refuseAfter := func(d time.Duration, want string) {
+			t.Helper()
+			p.now += d
+			p.opened()
+			acts := p.refuse(seqpb.RefusalCode_REFUSAL_NODE_IN_USE, "")
+			p.expect(acts[:slices.IndexFunc(acts, func(a action) bool { _, is := a.(disconnect); return is })], want)
+			p.m.tries = 0 // The next attempt begins without a backoff.
+		}
+		refuseAfter(0, "nameTaken")
+		refuseAfter(nameWait, "nameTaken") // A new leader starts the holder's lease again.
+		for range nameWait/time.Second - 1 {
+			refuseAfter(time.Second, "")
+		}
+		refuseAfter(time.Second, last)
+	}
 }
 
 func TestLeaseRunsFromHeartbeatSendTime(t *testing.T) {

@@ -15,6 +15,24 @@ import (
 // It leaves time for an alert to fire. A new leader starts this time again.
 const forgetMemberAfter = 5 * time.Minute
 
+// memberMayReturn reports whether a member of a pool with this name has a session that owns sections. Without a stream,
+// as after an election, that member may still resume. A second session would share its address, which leads to only one
+// of them. The newcomer loses nothing by waiting, because those sections stay where they are until the lease ends.
+func (t *term) memberMayReturn(node string) (id terms.SessionID, found bool) {
+	if terms.PoolOf(node) == "" {
+		return 0, false
+	}
+	// If the read fails, so does the registration.
+	_ = t.l.group.Read(func(st *state.State) {
+		for _, s := range st.Meta.Sessions {
+			if s.Node == node && len(st.Meta.Owned(s.ID)) > 0 {
+				id, found = s.ID, true
+			}
+		}
+	})
+	return id, found
+}
+
 // goneMembers returns the commands that forget the members of pools which have no session, by their names. A member's
 // name is rarely used again, so nothing else would remove it. While a section has no owner, a loss may be the cause,
 // and nothing is forgotten.

@@ -87,7 +87,11 @@ func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*s
 	rep, err := t.resume(ctx, h)
 	resumed, whyNot := err == nil, notResumed("")
 	if errors.As(err, &whyNot) {
-		if id, used := t.nodeInUse(h.Node, at); used {
+		id, used := t.nodeInUse(h.Node, at)
+		if !used {
+			id, used = t.memberMayReturn(h.Node)
+		}
+		if used {
 			return nil, nil, refused(seqpb.RefusalCode_REFUSAL_NODE_IN_USE,
 				"node %q has a live session (%d): give each allocsvr its own name, or wait until the lease of the other has run out", h.Node, id)
 		}
