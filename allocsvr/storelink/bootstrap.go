@@ -91,6 +91,9 @@ const othersAskedMax = 16
 func (s *Session) findStores(ctx context.Context, timeout time.Duration) (stores []string, f bootstrapIDs, all bool) {
 	stores = s.cfg.Stores
 	f, all = s.pollBootstrapIDs(ctx, stores, nil, timeout)
+	if s.recoveredElsewhere { // The old machines may return with empty disks, and bootstrap another Set.
+		maps.DeleteFunc(f, func(b bootstrap, _ []string) bool { return !status.Recovered(b.id) })
+	}
 	if len(f) > 0 || s.cfg.Routed == nil {
 		return stores, f, all
 	}
@@ -110,6 +113,9 @@ func (s *Session) findStores(ctx context.Context, timeout time.Duration) (stores
 			}
 		}
 		pollIfNew(slices.Compact(slices.Sorted(slices.Values(told))))
+	}
+	for b := range f {
+		s.recoveredElsewhere = s.recoveredElsewhere || status.Recovered(b.id)
 	}
 	return stores, f, all
 }

@@ -1,6 +1,8 @@
 package storelink
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -96,5 +98,40 @@ func TestTheRecoveryOfAnotherSetOrClusterSupersedesNothing(t *testing.T) {
 		p := newHarness(t, Identity{ClusterID: "id", BootstrapID: "one", Session: 7, Incarnation: 3})
 		p.expect(p.m.handleBootstrapIDs(p.now, bootstrapIDs{{"id", "s1", "one"}: {"s1", "s2"}, stranger: {"s3"}}), "connect s1")
 		p.expect(p.opened(), "hello 7/3")
+	}
+}
+
+// storeOfSet answers polls for the Set s1 of the cluster "id".
+type storeOfSet struct {
+	StoreConn
+	bootstrapID string
+}
+
+func (storeOfSet) Close() error { return nil }
+
+func (s storeOfSet) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
+	if s.bootstrapID == "" {
+		return nil, errors.New("it is down")
+	}
+	return &seqpb.FoundingReply{ClusterId: "id", Set: "s1", Founding: s.bootstrapID}, nil
+}
+
+func TestSessionStaysWithRecoveredStoresIfTheOldOnesReturnEmpty(t *testing.T) {
+	now := time.Now()
+	ids := map[string]string{"new": status.Successor("one", now)}
+	s := &Session{cfg: Config{
+		Stores: []string{"old"},
+		Routed: func() Routed { return Routed{ClusterID: "id", Set: "s1", Stores: []string{"new"}} },
+		Dial:   func(addr string) (StoreConn, error) { return storeOfSet{bootstrapID: ids[addr]}, nil },
+	}}
+	for _, step := range []struct{ old, want string }{
+		{"", "new"},
+		{status.NewBootstrapID(now.Add(time.Hour)), "new"},
+		{status.Successor(ids["new"], now), "old"},
+	} {
+		ids["old"] = step.old
+		if stores, f, _ := s.findStores(t.Context(), time.Minute); stores[0] != step.want || len(f) != 1 {
+			t.Errorf("with %q at the old address, the session uses %v: %v", step.old, stores, f)
+		}
 	}
 }

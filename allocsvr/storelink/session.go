@@ -117,6 +117,8 @@ type Session struct {
 	// throttle learns of other nodes' callers from the leader's replies.
 	throttle admission.Throttle
 	reads    *ReadQueue
+	// recoveredElsewhere is set once the routes have led to recovered stores. Only findStores uses it.
+	recoveredElsewhere bool
 
 	mu       sync.Mutex
 	link     *link          // nil while there is no leader
