@@ -17,8 +17,9 @@
 // is damaged. [Plan.Merge] combines them, and chooses the margin. [Rebuild] makes a data directory of the result, and
 // [Survey.Save] a backup.
 //
-// A recovery asks the other Sets who owns the keys; see ownership.go. If the Set has no copy at all, an [EmptyCopy] stands
-// in for it. [Survey.DryRun] asks nobody, because it assumes that all Sets are lost.
+// A recovery asks the other Sets who owns the keys; see ownership.go. It refuses if a Set's history has forked; see forks.go.
+// If the Set has no copy at all, an [EmptyCopy] stands in for it. [Survey.DryRun] asks nobody, because it assumes that all
+// Sets are lost.
 //
 // # Margins
 //

@@ -194,7 +194,10 @@ func (p *Plan) chooseBase(anchor *Copy) error {
 		p.note("warning: the two may have different users: check seqctl user list afterwards")
 	}
 	p.ofCluster = filter(p.Visible, func(c *Copy) bool { return c.ID() == p.Base.ID() })
-	err := p.reconcile()
+	err := cmp.Or(p.checkCreatedOnce(candidates), p.checkNotRehearsed(candidates))
+	if err == nil {
+		err = p.reconcile()
+	}
 	p.Visible = filter(p.Visible, p.bearsOnBase)
 	return err
 }

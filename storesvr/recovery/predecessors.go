@@ -23,12 +23,14 @@ type Predecessors struct {
 	Stores []string
 	// Survivors has the metadata of the other Sets that have said who owns the keys.
 	Survivors []*state.Meta
+	// Silent has the latest saved metadata of the other Sets that have not.
+	Silent []*state.Meta
 }
 
 // Predecessors returns what the copies and the other Sets say about the Set that is recovered.
 func (p *Plan) Predecessors() Predecessors {
-	pre := Predecessors{Survivors: p.survivors}
-	known := slices.Clone(p.survivors)
+	pre := Predecessors{Survivors: p.survivors, Silent: p.silentSets()}
+	known := slices.Concat(pre.Survivors, pre.Silent)
 	for _, c := range filter(p.Visible, p.Owns) {
 		known = append(known, c.Meta)
 	}
@@ -51,11 +53,7 @@ func (pre *Predecessors) supersede(m *state.Meta, self state.StoreNode, now time
 	g.BootstrapID = status.Successor(cmp.Or(g.BootstrapID, g.ClusterID), now, append(slices.Clone(pre.BootstrapIDs), own.Recovery)...)
 
 	var replaced state.Replaced
-	for _, addr := range slices.Concat(m.StoreAddresses(), pre.Stores, m.Recovery.Replaced.Stores) {
-		if addr != self.RPCAddr && !slices.Contains(replaced.Stores, addr) && len(replaced.Stores) < formerStoresMax {
-			replaced.Stores = append(replaced.Stores, addr)
-		}
-	}
+	former := slices.Concat(m.StoreAddresses(), pre.Stores, m.Recovery.Replaced.Stores)
 	m.Stores = map[string]state.StoreNode{self.ID: self}
 
 	// The other Sets may have moved since the data was written. They do not know this machine either, so neither side
@@ -66,6 +64,19 @@ func (pre *Predecessors) supersede(m *state.Meta, self state.StoreNode, now time
 			m.Published.Sets[i].Stores = s.StoreAddresses()
 		} else if m.Directory != nil && info.Name != g.Set {
 			replaced.Excluded, replaced.MapVersion = append(replaced.Excluded, info.Name), m.Published.Map.Version
+			// If that Set was recovered since the data was written, nobody else may be left to stop its old machines. They
+			// read that in the Set map, once this Set has called them.
+			if s := survivorOf(pre.Silent, info.Name); s != nil && m.ClusterVersion() >= state.RecordedRecoveryVersion {
+				if id := s.Genesis.BootstrapID; status.Recovered(id) && id > info.Recovery && len(s.StoreAddresses()) > 0 {
+					m.Published.Sets[i].Recovery, m.Published.Sets[i].Stores = id, s.StoreAddresses()
+					former = slices.Concat(former, info.Stores, s.Recovery.Replaced.Stores)
+				}
+			}
+		}
+	}
+	for _, addr := range former {
+		if addr != self.RPCAddr && !slices.Contains(replaced.Stores, addr) && len(replaced.Stores) < formerStoresMax {
+			replaced.Stores = append(replaced.Stores, addr)
 		}
 	}
 	if m.Directory != nil {

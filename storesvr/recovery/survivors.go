@@ -19,6 +19,9 @@ func (p *Plan) reconcile() (err error) {
 		return nil
 	}
 	p.survivors = p.request.Survivors(p.Base, p.ofCluster)
+	if err := cmp.Or(p.checkSurvivorsAreCurrent(), p.checkNoRecoveryMissed()); err != nil {
+		return err
+	}
 	if p.Base.Meta.Directory != nil {
 		p.takeNewerUsers()
 	}

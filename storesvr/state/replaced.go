@@ -7,7 +7,8 @@ import "slices"
 // A recovery stores it whatever the Set's cluster version is, because the backup may predate an upgrade. Only the
 // Set's own stores read it, so only they need the release that made the recovery.
 type Replaced struct {
-	// Stores lists the RPC addresses of the Set's former stores. The leader tells them of the recovery.
+	// Stores lists the RPC addresses of the Set's former stores, and those of any excluded Set that was recovered
+	// before. The leader tells them of the recovery.
 	Stores []string
 	// Excluded lists the Sets that did not answer when the directory Set was recovered. MapVersion is the version of
 	// the Set map that the recovery made.
