@@ -101,11 +101,10 @@ var setTraps = []trap{
 			p.must(lost.seen(time.Second), "the key was not acquired")
 			time.Sleep(300 * time.Millisecond)
 			p.net.Hook(func(m *network.Message) network.Verdict {
-				d, ok := m.Body.(*seqpb.SessionDown)
 				// Without a delay, the whole cleanup would be over before the migration is canceled.
 				delay := make(chan struct{})
 				time.AfterFunc(time.Millisecond, func() { close(delay) })
-				return network.Verdict{Exact: true, Hold: delay, Drop: is[state.Seal](m) || ok && len(d.Held) > 0}
+				return network.Verdict{Exact: true, Hold: delay, Drop: is[state.Seal](m)}
 			})
 			part := uids()
 			part.Last = 255
@@ -116,11 +115,13 @@ var setTraps = []trap{
 			p.expectLoss(node)
 			p.crashAlloc(node, true)
 			crowd := terms.Key{Space: part.Space, Hi: crowdFirst}
+			var reserved state.Record
+			p.inspect(p.setNamed(away), func(st *state.State) { reserved, _ = st.Keys.Get(crowd) })
 			settled := false
 			for end := time.Now().Add(10 * time.Second); !settled && time.Now().Before(end); time.Sleep(time.Millisecond) {
 				p.inspect(p.setNamed(away), func(st *state.State) {
 					rec, _ := st.Keys.Get(crowd)
-					settled = rec.Floor == rec.Bound
+					settled = rec.Floor == reserved.Bound // The next owner's grant lies above that.
 				})
 			}
 			p.must(settled, "what was lost is not settled")

@@ -14,12 +14,22 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
+func nilIfEmpty[K comparable, V any](m map[K]V) map[K]V {
+	if len(m) == 0 {
+		return nil
+	}
+	return m
+}
+
 // Truncated or padded encodings must also be rejected.
 func TestMetadataOfSimulatedClustersSurvivesEncodingAndDecoding(t *testing.T) {
 	testenv.Slow(t)
 	readsBack := func(t *rapid.T, m Meta) {
 		b := codec.EncodeMeta(nil, &m)
 		got, err := codec.DecodeMeta(b)
+		// An encoding cannot tell these maps from empty ones if they are nil.
+		got.Switched, got.Users.Logouts = nilIfEmpty(got.Switched), nilIfEmpty(got.Users.Logouts)
+		got.Recovery.Ancestors, got.Recovery.Inherited = nilIfEmpty(got.Recovery.Ancestors), nilIfEmpty(got.Recovery.Inherited)
 		if err != nil || !reflect.DeepEqual(got, m) {
 			t.Fatalf("encoded %+v\ndecoded %+v, %v", m, got, err)
 		}
