@@ -1,6 +1,7 @@
 package msglog_test
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
 	"time"
@@ -95,6 +96,6 @@ func (r sqlRoom) checkRowsRead(statistics, room string, length int) {
 	check("UnreadUpTo", err)
 	_, err = log.FollowMany(ctx, []msglog.Follower{{Conversation: room, Reported: time.Now()}, {Conversation: "r2", Cursor: 90, Reported: time.Now()}})
 	check("FollowMany", err)
-	_, err = log.Append(ctx, room, "m999", nil)
+	_, err = log.Append(ctx, room, "m999", bytes.Repeat([]byte("x"), 100))
 	check("Append", err)
 }
