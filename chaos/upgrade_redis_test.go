@@ -33,6 +33,7 @@ func (r *upgradeRig) startRedisLoad() (stop func() (last map[int]int64)) {
 	for _, space := range []string{"orders", "invoices", "tickets"} {
 		r.seqctl(r.oldBin, "space", "add", space+":name", "--exact")
 	}
+	r.seqctl(r.oldBin, "redis", "map", "--yes", "1=orders", "2=invoices") // A setting cannot move a database from its default.
 	var addrs []string
 	for _, m := range r.Allocs {
 		addrs = append(addrs, m.RedisAddr)
