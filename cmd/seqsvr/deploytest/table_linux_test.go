@@ -192,7 +192,8 @@ func TestEveryNameSurvivesTheManualsExportFromEachDatabase(t *testing.T) {
 			n.run(c.shell + " < table.sql")
 
 			node.kill()
-			n.run("rm -rf 10.0.0.1/lib/* 10.0.0.1/shm/*")
+			// The result of the previous round has the names of another table.
+			n.run("rm -rf 10.0.0.1/lib/* 10.0.0.1/shm/* backups/s1-*")
 			n.run("export LC_ALL=C\n" + n.exportLine(c.database))
 			n.run(recoverLine(node, "--backup backups --counters chat=last.csv --key-format "+c.keyFormat),
 				fmt.Sprintf(" %d keys are new", len(names)))
