@@ -234,7 +234,12 @@ DECLARE
 BEGIN
   PERFORM _msglog_claim(rooms[1], ids[1]);
   IF owns IS NOT NULL THEN
-    SELECT string_agg(format(', %I', name), ''), string_agg(format(', filled.%I', name), '') INTO own_names, own_values
+    -- In a batch, a row gets the default of a column that only other rows name. A duplicate's void names none.
+    SELECT string_agg(format(', %I', name), ''), string_agg(', ' || coalesce((
+        SELECT format('CASE WHEN given.own -> %L IS NULL THEN (%s)::%s ELSE filled.%1$I END', name, pg_get_expr(adbin, adrelid), format_type(atttypid, -1))
+        FROM pg_attribute JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+        WHERE cardinality(ids) > 1 AND attrelid = 'messages'::regclass AND attname = name
+      ), format('filled.%I', name)), '') INTO own_names, own_values
     FROM (SELECT DISTINCT jsonb_object_keys(own) FROM unnest(owns) own) keys(name);
   END IF;
   IF own_names IS NOT NULL THEN
@@ -930,7 +935,8 @@ END $$;
 -- holds a row back. That suits a declared gap, which nobody has to pass until a row follows it.
 --
 -- A call reads at most 5,000 conversations, and begins no page after 10,000 rows or 8 MiB. The other
--- conversations get empty pages, which the caller repeats like any that end below the reported number.
+-- conversations get empty pages, which the caller repeats like any that end below the reported number. If their
+-- waited_ms is null, these pages wait, or the caller would take a gap that holds messages for an empty one.
 CREATE OR REPLACE FUNCTION msglog_follow_many(rooms text[], afters bigint[], issued bigint[], waited_ms double precision[], most integer DEFAULT 100)
 RETURNS TABLE (room text, next_cursor bigint, waiting boolean, purged boolean, ahead boolean, seq bigint, message_id text, body bytea, created_ms bigint)
 LANGUAGE plpgsql AS $$
@@ -968,8 +974,8 @@ BEGIN
     RAISE WARNING 'msglog: a call reads at most % of these % conversations: pass fewer', rooms_max, cardinality(rooms);
     -- The part is random, so that conversations behind a hung writer do not keep the others from their turn.
     skipped := rooms_max * floor(random() * ceil(cardinality(rooms)::numeric / rooms_max));
-    RETURN QUERY SELECT name, after, false, false, false, NULL::bigint, NULL::text, NULL::bytea, NULL::bigint
-    FROM unnest(rooms, afters) given(name, after) LIMIT skipped;
+    RETURN QUERY SELECT name, after, waited IS NULL, false, false, NULL::bigint, NULL::text, NULL::bytea, NULL::bigint
+    FROM unnest(rooms, afters, waited_ms) given(name, after, waited) LIMIT skipped;
   END IF;
   answered := skipped;
 
@@ -1015,8 +1021,8 @@ BEGIN
       stuck_waited := stuck_waited || waited_ms[place];
     END IF;
   END LOOP;
-  RETURN QUERY SELECT name, after, false, false, false, NULL::bigint, NULL::text, NULL::bytea, NULL::bigint
-  FROM unnest(rooms, afters) given(name, after) OFFSET answered;
+  RETURN QUERY SELECT name, after, waited IS NULL, false, false, NULL::bigint, NULL::text, NULL::bytea, NULL::bigint
+  FROM unnest(rooms, afters, waited_ms) given(name, after, waited) OFFSET answered;
   IF stuck_rooms IS NOT NULL THEN
     PERFORM _msglog_void_many(stuck_rooms, stuck_cursors, stuck_issued, stuck_waited);
   END IF;
