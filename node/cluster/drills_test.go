@@ -187,7 +187,11 @@ func TestRecoveryProceduresForLostStores(t *testing.T) {
 	d.run("Back up and merge")
 	d.issue(60, 3000)
 
-	for keys, flags := range []string{"--backup chat.seqbackup", "--exclude s1 --margin 1000000000"} {
+	rep, err := d.p.Status(t.Context())
+	must(t, err)
+	// The folders of seqsvr init have this setting. Without it, the AllocSvrs would refuse the result as another cluster.
+	withoutBackup := "--exclude s1 --margin 1000000000 --cluster-id " + rep.ClusterId
+	for keys, flags := range []string{"--backup chat.seqbackup", withoutBackup} {
 		d.stop(d.p.all())
 		d.wipe(d.p.Stores)
 		d.recoverOn(d.p.Stores[0], flags)
