@@ -189,7 +189,8 @@ public class Chat {
             read.setArray(1, db.createArrayOf("text", due.stream().map(r -> r.room).toArray()));
             read.setArray(2, db.createArrayOf("int8", due.stream().map(r -> cursors.get(r.room)).toArray()));
             read.setArray(3, db.createArrayOf("int8", due.stream().map(r -> r.number).toArray()));
-            read.setArray(4, db.createArrayOf("float8", due.stream().map(r -> r.mayVoid ? (began - r.nanos) / 1e6 : null).toArray()));
+            read.setArray(4, db.createArrayOf("float8",
+                    due.stream().map(r -> r.mayVoid ? (began - r.nanos) / 1e6 : null).toArray()));
             for (ResultSet row = read.executeQuery(); row.next();) {
                 String room = row.getString("room");
                 long cursor = row.getLong("next_cursor");

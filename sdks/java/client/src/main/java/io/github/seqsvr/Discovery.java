@@ -72,7 +72,8 @@ final class Discovery {
     }
 
     private boolean reaches(Json set) {
-        return set.list("nodes", String.class).stream().anyMatch(address -> nodes.containsKey(address) && nodes.get(address).reachable);
+        return set.list("nodes", String.class).stream()
+                .anyMatch(address -> nodes.containsKey(address) && nodes.get(address).reachable);
     }
 
     /**
